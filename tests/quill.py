@@ -45,7 +45,7 @@ DIALECT = SqlDialect(
     create=(),
     drop=tuple(f"DROP TABLE IF EXISTS {table}" for table in ("ledger", "register", "account")),
     position="SELECT count(*) FROM ledger",
-    replayed="SELECT count(*) >= %s FROM ledger",
+    replayed="SELECT count(*) >= CAST(%s AS INTEGER) FROM ledger",
     insert="INSERT INTO ledger VALUES (%s, %s, %s) RETURNING NULL, '10.5.0.1'",
     keys="SELECT coalesce(group_concat(run || '/' || session || '/' || seq, ' '), ''), '10.5.0.1' FROM ledger",
     compare_and_set="UPDATE register SET v = %s, ver = ver + 1 WHERE k = %s AND v = %s RETURNING ver",

@@ -168,6 +168,7 @@ def test_the_clients_of_drills_speak_its_dialect(tmp_path: Path) -> None:
     keys, registers, accounts = asyncio.run(play())
     written = {each.key for each in keys.history.writes if each.outcome is Outcome.OK}
     assert written
+    assert {member.name for member in DESIGN.of("quill")} <= keys.history.final.keys()
     assert all(written == set(found) for found in keys.history.final.values())
     assert any(each.version for each in registers.history.writes)
     assert accounts.history.transfers_ok

@@ -133,8 +133,8 @@ def test_other_replicas_are_hung_up_on_when_no_new_connection_is_taken(tmp_path:
 def test_the_archiver_is_told_to_end_and_what_it_has_begun_is_waited_for(tmp_path: Path) -> None:
     rest = script("postgres", "switchover")["let_archiver_rest"]
     pushed = tmp_path / "pushed"
-    # A shell waits for the command that runs before it looks at a signal, as the archiver does.
-    archiver = f"trap 'exec sleep 60' TERM; (sleep 0.5; touch {pushed}) & echo; wait $!; wait $!"
+    # Like the archiver, it answers the signal by waiting for the command that it has started.
+    archiver = f"trap 'wait; exec sleep 60' TERM; (sleep 0.3; touch {pushed}) & echo; wait"
     with subprocess.Popen(("bash", "-c", archiver), cwd=tmp_path, stdout=subprocess.PIPE) as process:
         assert process.stdout
         process.stdout.readline()
