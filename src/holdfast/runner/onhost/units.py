@@ -18,8 +18,11 @@ _BY_ITSELF = ("enabled", "enabled-runtime", "generated")
 
 def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return what `outdated` finds, and which of these units do not run."""
-    facts = unit_facts(sorted(packages), STARTED)
-    idle = sorted(name for name, found in facts.items() if found.get("ActiveState") in ("inactive", "failed"))
+    names = sorted(packages)
+    # `systemctl show` fetches every property of a unit, whichever are asked for: it takes five times as long.
+    states = run(["systemctl", "is-active", "--", *names])["stdout"].split()
+    idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
+    facts = unit_facts([name for name in names if packages[name]], STARTED)
     return {"outdated": outdated(packages, facts), "idle": idle}
 
 
@@ -93,9 +96,9 @@ def unit_of(pid: str) -> str:
 
 def replaced_file(pid: str) -> str:
     """Return the name of a program or library that a process runs and that is no longer on the disk; "" for none."""
-    for line in (PROC / pid / "maps").read_text(errors="replace").splitlines():
-        fields = line.split(maxsplit=5)
-        if len(fields) == 6 and "x" in fields[1] and fields[5].startswith("/usr/") and line.endswith(" (deleted)"):
+    lines = (PROC / pid / "maps").read_text(errors="replace").splitlines()
+    for fields in (line.split(maxsplit=5) for line in lines if line.endswith(" (deleted)")):
+        if len(fields) == 6 and "x" in fields[1] and fields[5].startswith("/usr/"):
             return Path(fields[5].removesuffix(" (deleted)")).name
     return ""
 

@@ -9,7 +9,6 @@ import urllib.request
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 # Of a server that is told to stop, each session says so as well.
 _REASON = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
 

@@ -15,10 +15,9 @@ from typing import Any
 
 from holdfast.model.dcs import DcsError
 
-from .api import AS_POSTGRES
 from .dcs import RESTORES, dcs_of
 from .drops import last_drop
-from .facts import Facts, read_facts
+from .facts import AS_POSTGRES, Facts, read_facts
 
 Note = dict[str, Any]
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from .api import AS_POSTGRES
+from .facts import AS_POSTGRES
 
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
 NO_TARGET = ("-crecovery_target_time=", "-crecovery_target_xid=", "-crecovery_target_lsn=", "-crecovery_target=")

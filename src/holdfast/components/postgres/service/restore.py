@@ -21,9 +21,9 @@ from typing import Any
 
 from holdfast.model.dcs import DcsError
 
-from .api import AS_POSTGRES, Api, LateError, wait_until
+from .api import Api, LateError, wait_until
 from .dcs import LEADER, RESTORE, RESTORES, Dcs, Note, dcs_of
-from .facts import Facts, read_facts
+from .facts import AS_POSTGRES, Facts, read_facts
 from .recovery import Failed, Recovery, as_postgres
 
 # Where the server is reached while it is restored, and by nobody else.

@@ -18,8 +18,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from .api import AS_POSTGRES
-from .facts import Facts, read_facts
+from .facts import AS_POSTGRES, Facts, read_facts
 
 ITERATIONS = 4096
 PATIENCE_S = 60.0

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from .api import AS_POSTGRES, Api, LateError, leader_of, wait_until
-from .facts import Facts, read_facts
+from .api import Api, LateError, leader_of, wait_until
+from .facts import AS_POSTGRES, Facts, read_facts
 
 # Of postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3

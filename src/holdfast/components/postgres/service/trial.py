@@ -12,8 +12,8 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from .api import AS_POSTGRES, reasons
-from .facts import Facts, read_facts
+from .api import reasons
+from .facts import AS_POSTGRES, Facts, read_facts
 
 INITDB = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # Nothing leaves the folder; huge pages are with the real server, and so is memory where it may not be promised twice.

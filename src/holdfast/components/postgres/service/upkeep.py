@@ -18,8 +18,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from .api import AS_POSTGRES
-from .facts import Facts, read_facts
+from .facts import AS_POSTGRES, Facts, read_facts
 
 LIMIT = "max_slot_wal_keep_size"
 LIMIT_LINE = re.compile(rf"^{LIMIT} = '(\d+)MB'$", re.MULTILINE)
