@@ -174,6 +174,7 @@ def test_patience_ends_and_doubt_stays_doubt() -> None:
     assert {(each.outcome, each.tries) for each in writes} == {(Outcome.INDETERMINATE, 2)}
 
 
+@pytest.mark.slow
 def test_repeats_take_turns_and_first_requests_do_not_wait_for_them() -> None:
     class Silent:
         """It keeps those who repeat until 35 others came in beside as many as may repeat at a time."""

@@ -56,6 +56,7 @@ def test_the_page_of_answers_is_fresh() -> None:
 
 
 @pytest.mark.parametrize("answers", sorted((ROOT / "examples/plans").glob("*.yaml")), ids=lambda each: each.stem)
+@pytest.mark.slow
 def test_the_plans_are_fresh(answers: Path) -> None:
     must_be_fresh(answers.with_suffix(".md"), pages.plan_page(answers))
 

@@ -71,6 +71,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DrillRecord:
     return record_of(asyncio.run(drill.run_drill(environment, scenario, seed=1)), design, "", "")
 
 
+@pytest.mark.slow
 def test_a_drill_tells_by_name_which_application_was_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     found = record(tmp_path, monkeypatch)
     assert found.verdict is Verdict.KEPT, found.reason

@@ -47,6 +47,7 @@ def replica(tmp_path: Path) -> Replica:
     return Replica(tmp_path, tmp_path / "fetch")
 
 
+@pytest.mark.slow
 def test_a_failover_does_not_wait_for_the_archive(replica: Replica) -> None:
     assert not any(replica.asks(name, at_s) for at_s in range(1000, 1029) for name in SEGMENT)
 

@@ -167,6 +167,7 @@ def test_every_place_is_found() -> None:
 @pytest.mark.parametrize("path", places(), ids=".".join)
 @settings(max_examples=tries(12))
 @given(text=HOSTILE)
+@pytest.mark.slow
 def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str) -> None:
     document = written(path, text)
     design, faults = attempt(document)

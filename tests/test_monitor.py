@@ -101,6 +101,7 @@ def roles(seen: Observations) -> list[str]:
     return [each.text.partition(", as far")[0] for each in seen.moments if each.kind == "role"]
 
 
+@pytest.mark.slow
 def test_roles_are_followed_on_all_machines(tmp_path: Path) -> None:
     machines = Machines(tmp_path)
     machines.say("a", "leader 1")

@@ -194,6 +194,7 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.slow
 def test_one_host_holds_the_address(fault: str) -> None:
     world = World()
     assert world.run(1.0)[-1] == "a"
