@@ -39,10 +39,10 @@ def test_a_new_computer_goes_on_with_the_recovery_key_alone(desk: Desk) -> None:
     key = recovery_key(desk)
     bob = another(desk)
     code, _, said = bob.holdfast("plan")
-    assert (code, "holdfast state pull" in said) == (Exit.ERROR, True)
+    assert (code, "holdfast join" in said) == (Exit.ERROR, True)
     # As one types it from paper.
     bob.monkeypatch.setenv(KEY, f" {key.lower().replace('-', ' ').replace('0', 'o').replace('1', 'l')}")
-    assert bob.holdfast("state", "pull")[0] == Exit.OK
+    assert bob.holdfast("join")[0] == Exit.OK
     assert bob.holdfast("plan", "--exit-code")[0] == Exit.OK
     assert bob.line() == desk.line()
     assert [each["result"] for each in json.loads(bob.holdfast("history", "-o", "json")[1])["runs"]][-1:] == ["done"]
@@ -54,7 +54,7 @@ def test_another_key_opens_nothing_and_leaves_no_trace(desk: Desk) -> None:
     bob = another(desk)
     before = bob.files()
     bob.monkeypatch.setenv(KEY, "0000-0000-0000-0000-0000-0000-0000")
-    code, _, said = bob.holdfast("state", "pull")
+    code, _, said = bob.holdfast("join")
     assert (code, "not this cluster's recovery key" in said) == (Exit.ERROR, True)
     assert bob.files() == before
 
@@ -62,15 +62,52 @@ def test_another_key_opens_nothing_and_leaves_no_trace(desk: Desk) -> None:
 def test_whoever_missed_a_change_is_told_whose_it_was_and_does_not_undo_it(desk: Desk) -> None:
     desk.monkeypatch.setenv(KEY, recovery_key(desk))
     bob = another(desk)
-    bob.holdfast("state", "pull")
+    bob.holdfast("join")
     bob.paint("by bob")
     assert bob.holdfast("release", "-y")[0] == Exit.OK
     desk.monkeypatch.chdir(desk.folder)
     code, _, said = desk.holdfast("apply", "-y")
-    assert (code, "(holdfast release)" in said, "holdfast state pull" in said) == (Exit.ERROR, True, True)
-    assert desk.holdfast("state", "pull")[0] == Exit.OK
+    assert (code, "(holdfast release)" in said, "holdfast join" in said) == (Exit.ERROR, True, True)
+    assert desk.holdfast("join")[0] == Exit.OK
     assert desk.line() == bob.line()
     assert desk.holdfast("plan", "--exit-code")[0] == Exit.OK
+
+
+def overtaken(desk: Desk, *words: str) -> None:
+    """Let a job do something to the cluster that this desk does not know of."""
+    with desk.monkeypatch.context() as job:
+        job.setenv(KEY, recovery_key(desk))
+        job.setenv("HOLDFAST_OPERATOR", "pipeline 7")
+        bob = another(desk)
+        bob.holdfast("join")
+        bob.paint("by bob")
+        bob.holdfast(*words, "-y")
+    desk.monkeypatch.chdir(desk.folder)
+
+
+@pytest.mark.slow
+def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothing(desk: Desk) -> None:
+    overtaken(desk, "release")
+    last = json.loads(desk.holdfast("history", "-o", "json")[1])["runs"][-1]
+    assert (last["by"], last["command"], last["result"]) == ("pipeline 7", "release", "done")
+    assert "app@a" in desk.holdfast("history", last["id"])[1]
+    kept = dict(desk.machines["a"].kept)
+    code, _, said = desk.holdfast("restart", "-y")
+    assert (code, "pipeline 7 changed the cluster" in said) == (Exit.ERROR, True)
+    assert desk.machines["a"].kept == kept
+
+
+@pytest.mark.slow
+def test_the_history_has_the_failures_of_others(desk: Desk) -> None:
+    desk.machines["a"].unfit = desk.machines["a"].live
+    overtaken(desk, "restart", "--timeout", "1")
+    last = json.loads(desk.holdfast("history", "-o", "json")[1])["runs"][-1]
+    assert (last["command"], last["result"].partition(":")[0]) == ("restart app", "failed")
+
+
+def test_a_job_without_the_key_is_told_the_variable(desk: Desk) -> None:
+    code, _, said = another(desk).holdfast("join")
+    assert (code, KEY in said) == (Exit.ERROR, True)
 
 
 def test_a_host_that_was_away_does_not_bring_an_older_state(desk: Desk) -> None:
@@ -80,7 +117,7 @@ def test_a_host_that_was_away_does_not_bring_an_older_state(desk: Desk) -> None:
     desk.machines["c"].ledger["state"], desk.machines["c"].kept = old
     desk.monkeypatch.setenv(KEY, recovery_key(desk))
     bob = another(desk)
-    assert bob.holdfast("state", "pull")[0] == Exit.OK
+    assert bob.holdfast("join")[0] == Exit.OK
     assert bob.line() == desk.line()
 
 
@@ -92,9 +129,9 @@ def test_after_a_fire_a_copy_from_the_backups_is_enough(desk: Desk, tmp_path: Pa
     desk.monkeypatch.setenv(KEY, recovery_key(desk))
     bob = another(desk)
     desk.down.update("abc")
-    assert bob.holdfast("state", "pull")[0] != Exit.OK
-    assert bob.holdfast("state", "pull", "--from", str(tmp_path))[0] == Exit.ERROR
-    assert bob.holdfast("state", "pull", "--from", str(copy))[0] == Exit.OK
+    assert bob.holdfast("join")[0] != Exit.OK
+    assert bob.holdfast("join", "--from", str(tmp_path))[0] == Exit.ERROR
+    assert bob.holdfast("join", "--from", str(copy))[0] == Exit.OK
     assert bob.line() == desk.line()
 
 
@@ -106,7 +143,7 @@ def test_an_older_copy_does_not_take_the_place_of_what_a_folder_knows(desk: Desk
     desk.paint("newer")
     assert desk.holdfast("release", "-y")[0] == Exit.OK
     before = desk.files()
-    code, _, said = desk.holdfast("state", "pull", "--from", str(copy))
+    code, _, said = desk.holdfast("join", "--from", str(copy))
     assert (code, "nothing was changed" in said) == (Exit.ERROR, True)
     assert desk.files() == before
 
@@ -125,12 +162,12 @@ def test_after_a_fire_a_new_server_gets_the_state_from_the_storage(desk: Desk) -
     file.write_text(file.read_text().replace("promises:", f"{ELSEWHERE}promises:"))
     (bob.folder / "s3.key").write_text("a secret\n")
     before = bob.files()
-    code, _, said = bob.holdfast("state", "pull")
+    code, _, said = bob.holdfast("join")
     assert (code, "s3:shop-backups has no state of this cluster" in said) == (Exit.ERROR, True)
     assert bob.files() == before
     for machine in bob.machines.values():
         machine.stored = stored
-    assert bob.holdfast("state", "pull")[0] == Exit.OK
+    assert bob.holdfast("join")[0] == Exit.OK
     assert bob.line() == desk.line()
     assert any("repo1-s3-key-secret=a secret\n" in text for text in bob.machines["a"].files.values())
     # The machines that were known by their host keys are gone.

@@ -186,13 +186,13 @@ def test_findings_name_cost_place_and_remedy() -> None:
 
 def test_history_ends_with_the_latest_run_and_names_one_that_was_cut_off() -> None:
     past = (
-        Past("x", "2026-01-02T03:04:05.678+00:00", "apply", "0123456789abcdef", "failed: b: disk full"),
-        Past("y", "2026-01-02T05:04:05.678+02:00", "switchover", "0123456789abcdef", ""),
+        Past("x", "2026-01-02T03:04:05.678+00:00", "apply", "0123456789abcdef", "failed: b: full", "3f9c2a", "ann"),
+        Past("y", "2026-01-02T05:04:05.678+02:00", "restart", "0123456789abcdef", "", "07be11", "bob", "restart app"),
     )
     assert shown(history_lines(past)) == (
-        "begun (UTC)          verb        design        result\n"
-        "2026-01-02 03:04:05  apply       0123456789ab  failed: b: disk full\n"
-        "2026-01-02 03:04:05  switchover  0123456789ab  still running, or cut off\n"
+        "run     begun (UTC)          who  what         design        result\n"
+        "3f9c2a  2026-01-02 03:04:05  ann  apply        0123456789ab  failed: b: full\n"
+        "07be11  2026-01-02 03:04:05  bob  restart app  0123456789ab  still running, or cut off\n"
     )
 
 

@@ -47,7 +47,7 @@ def test_empty_servers_go_on_with_the_backups(
             cluster.holdfast("lab", "up", timeout_s=400)
             begun_s = time.monotonic()
             monkeypatch.setenv("HOLDFAST_RECOVERY_KEY", key)
-            cluster.holdfast("state", "pull")
+            cluster.holdfast("join")
             said = cluster.holdfast("apply", "-y", timeout_s=600).stderr
             customers.shop_calmly()
             measured("new servers serve customers again after (s)", time.monotonic() - begun_s)

@@ -58,7 +58,7 @@ def test_another_computer_goes_on(cluster: LabCluster, tmp_path: Path, monkeypat
     # Not `cluster.spec`: an earlier test may have left a change that was applied.
     other = LabCluster(tmp_path / "new", cluster.file.read_text())
     monkeypatch.setenv("HOLDFAST_RECOVERY_KEY", Vault.beside(cluster.file).recovery_key)
-    other.holdfast("state", "pull")
+    other.holdfast("join")
     other.holdfast("plan", "--exit-code")
 
 

@@ -1,17 +1,56 @@
 """The verb that lists what was done to a cluster."""
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption
-from holdfast.cli.terminal import Format, OutputOption, emit
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import CLUSTER_FILE, FileOption, cluster_of, open_design
+from holdfast.cli.terminal import Format, OutputOption, emit, say, show
 from holdfast.design.design import plain
-from holdfast.design.load import load
-from holdfast.runner.runs import past_runs
-from holdfast.views.tables import history_lines
+from holdfast.model.errors import UsageError
+from holdfast.runner import state
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.fleet import connect_all
+from holdfast.runner.plan import saved_plan
+from holdfast.runner.runs import Past, past_runs, read_json
+from holdfast.runner.site import RunError
+from holdfast.views.tables import history_lines, plan_lines
 
 
-def history(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
-    """List what was done to the cluster from here, oldest first."""
-    if not file.exists():
-        # Nothing was done to it either, but that is not what its operator asked.
-        load(file)
+def history(
+    run: Annotated[str, typer.Argument(help="Show this run with its plan.", show_default=False)] = "",
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """List what all operators did to the cluster, oldest first. The servers keep this history."""
+    cluster = cluster_of(file, open_design(file))
+    if cluster.vault.is_new:
+        say("this folder does not know the cluster: if it runs already, holdfast join gets its history")
+    else:
+        asyncio.run(_catch_up(cluster))
     past = past_runs(file)
-    emit(output, {"schema_version": 1, "runs": [plain(each) for each in past]}, history_lines(past))
+    if not run:
+        emit(output, {"schema_version": 1, "runs": [plain(each) for each in past]}, history_lines(past))
+    elif found := next((each for each in past if each.id == run), None):
+        _show_run(found, output)
+    else:
+        raise UsageError(f"there is no run {run}: holdfast history lists them")
+
+
+async def _catch_up(cluster: Cluster) -> None:
+    fleet = await connect_all(cluster.design, cluster.connect)
+    try:
+        await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
+    except RunError as error:
+        say(f"runs of other operators may be missing: {error}")
+    finally:
+        await fleet.close()
+
+
+def _show_run(run: Past, output: Format) -> None:
+    plan = read_json(Path(run.folder) / "plan.json")
+    emit(output, {"schema_version": 1, "run": plain(run), "plan": plan or None}, history_lines((run,)))
+    if plan and output is Format.TEXT:
+        show(plan_lines(saved_plan(plan), True))

@@ -80,7 +80,7 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
             "none of the old servers would be left, and the file names no storage elsewhere that has their data"
         )
     if not vault.path.exists():
-        raise RunError("this folder does not know the key of the backups: holdfast state pull gets it")
+        raise RunError("this folder does not know the key of the backups: holdfast join gets it")
 
 
 def get_to_know(where: Address, key: HostKey, expected: list[str], yes: bool) -> None:

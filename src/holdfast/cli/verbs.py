@@ -94,7 +94,7 @@ VERBS = {
         "Hosts, members and who talks to whom.",
         ("holdfast topology", "holdfast topology --live --svg cluster.svg", "holdfast topology --svg - >cluster.svg"),
     ),
-    "history": Verb(LOOK, "What was done to the cluster from here.", ("holdfast history",)),
+    "history": Verb(LOOK, "Who did what to the cluster, and when.", ("holdfast history", "holdfast history 3f9c2a")),
     "backup": Verb(LOOK, "Which backups there are, and how far back they reach; make one now."),
     "backup list": Verb(
         LOOK,
@@ -213,13 +213,13 @@ VERBS = {
             """holdfast tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
         ),
     ),
-    "state": Verb(CHANGE, "Go on from another computer: secrets, releases and history."),
-    "state key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
-    "state pull": Verb(
+    "join": Verb(
         CHANGE,
-        "Get the state from the servers into this folder.",
-        ("holdfast state pull", "HOLDFAST_RECOVERY_KEY=… holdfast state pull && holdfast apply -y    # in a CI job"),
+        "Work on the cluster from this computer, or catch up with a colleague.",
+        ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
     ),
+    "state": Verb(CHANGE, "The secrets, releases and history that the servers keep."),
+    "state key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
     "exec": Verb(
         CHANGE,
         "Run a command on a host, on all, or wherever a role is.",

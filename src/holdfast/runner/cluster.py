@@ -213,7 +213,7 @@ class Cluster:
         for step in operation.steps:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
-        with recorded(self.file, operation.verb, self.design.digest) as run:
+        with recorded(self.file, operation.command, self.design.digest) as run:
             async with self._site(run, operation.command) as site:
                 for step in operation.steps:
                     match step:
@@ -271,13 +271,23 @@ class Cluster:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
                 )
+            # Every operation ends by writing this folder's state over that of the servers.
+            stamps = [each["stamp"] for each in (await state.listings(fleet)).values()]
+            state.refuse_stale(stamps, self.vault.path.parent)
             values = self._values()
             packed = Releases.beside(self.file).packed
             hidden = self.vault.hidden()
             site = Site(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
             for host, task in left.items():
                 await remote_tasks.follow(site, host, task)
-            yield site
+            try:
+                yield site
+            except RunError as error:
+                if stamps:
+                    # Colleagues must find failures in the history, too.
+                    run.end(f"failed: {error}")
+                    await self._keep_state(site, command)
+                raise
 
     @asynccontextmanager
     async def undisturbed(self, command: str) -> AsyncIterator[Fleet]:
@@ -305,7 +315,7 @@ class Cluster:
         host_states, unreachable = await look(self.design, fleet, values)
         _refuse_silence(host_states, unreachable)
         self._refuse_foreign(host_states)
-        self._refuse_stale(host_states)
+        state.refuse_stale((each.ledger["state"] for each in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await observe(self.design, fleet, restarted)) if restarted else plan
@@ -318,16 +328,8 @@ class Cluster:
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(
                     f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "
-                    "everybody out of the old data): holdfast state pull gets them from the servers"
+                    "everybody out of the old data): holdfast join gets them from the servers"
                 )
-
-    def _refuse_stale(self, host_states: Mapping[str, HostState]) -> None:
-        there = state.newest(host_state.ledger for host_state in host_states.values())
-        if there.follows(state.read_stamp(self.vault.path.parent)):
-            raise RunError(
-                f"{there.by} changed the cluster at {there.at} (holdfast {there.command}), and this folder does not "
-                "know of it: holdfast state pull brings it up to date"
-            )
 
 
 def _refuse_silence(answers: Mapping[str, object], unreachable: Mapping[str, str]) -> None:

@@ -57,11 +57,6 @@ class Operation:
     command: str
     steps: tuple[Task | Plan | Restart | Fit, ...]
 
-    @property
-    def verb(self) -> str:
-        """The verb, by which the history names it."""
-        return self.command.partition(" ")[0]
-
 
 def handover(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
     """Return how the leading member of a component gives its role to a host, "" for any; no steps: that host has it.

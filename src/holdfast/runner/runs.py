@@ -1,41 +1,57 @@
 """Runs: an append-only folder for everything that was done, ``.holdfast/runs/<time>-<verb>-<digest>/``."""
 
+import getpass
 import json
+import os
+import socket
 from asyncio import CancelledError
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from holdfast.model.event import Event
 from holdfast.runner.vault import FOLDER, private_folder
 
-# What every run has; drills add reports.
-JOURNAL_FILES = ("run.json", "plan.json", "journal.jsonl", "result.json")
+# What the history lists of a run, and what else every run has; drills add reports.
+SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
 
 
 @dataclass(frozen=True, slots=True)
 class Past:
-    """One run as it is kept: when, what, of which design, how it ended ("" while it runs or when it was cut off)."""
+    """One run as it is kept: when, what, of which design, how it ended ("" while it runs or when it was cut off).
+
+    ``id``: its short name, the same on every computer. ``by``: the operator. ``command``: the verb with its words.
+    """
 
     folder: str
     begun: str
     verb: str
     digest: str
     result: str
+    id: str = ""
+    by: str = ""
+    command: str = ""
+
+
+def operator() -> str:
+    """Return who is at work. A CI job says so in HOLDFAST_OPERATOR: its user and machine mean nothing to anybody."""
+    return os.environ.get("HOLDFAST_OPERATOR") or f"{getpass.getuser()} on {socket.gethostname()}"
 
 
 class Run:
     """The journal of one run: events as JSON lines, then how it ended."""
 
-    def __init__(self, cluster_file: Path, verb: str, digest: str) -> None:
-        begun = datetime.now(UTC)
+    def __init__(self, cluster_file: Path, command: str, digest: str) -> None:
+        begun, verb = datetime.now(UTC), command.partition(" ")[0]
         base = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
         self.folder = runs_folder(cluster_file) / base
         private_folder(self.folder)
-        self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "verb": verb, "digest": digest})
+        what = {"verb": verb, "command": command, "digest": digest}
+        self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": operator()} | what)
 
     def note(self, event: Event) -> None:
         """Append an event to the journal."""
@@ -53,9 +69,9 @@ class Run:
 
 
 @contextmanager
-def recorded(cluster_file: Path, verb: str, digest: str) -> Iterator[Run]:
+def recorded(cluster_file: Path, command: str, digest: str) -> Iterator[Run]:
     """Open the folder of a run; when the block ends, write how: done, interrupted, or failed and why."""
-    run = Run(cluster_file, verb, digest)
+    run = Run(cluster_file, command, digest)
     try:
         yield run
     except (KeyboardInterrupt, CancelledError):
@@ -81,7 +97,9 @@ def _past_runs(folder: Path) -> Iterator[Past]:
     for each in sorted(folder.glob("*-*-*")) if folder.is_dir() else ():
         data, end = read_json(each / "run.json"), read_json(each / "result.json")
         if data:
-            yield Past(str(each), data["begun"], data["verb"], data["digest"], end.get("result", ""))
+            short = sha256(each.name.encode()).hexdigest()[:6]
+            told = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
+            yield Past(str(each), result=end.get("result", ""), id=short, **told)
 
 
 def read_json(path: Path) -> dict[str, Any]:

@@ -4,17 +4,16 @@ It is sealed there: only the recovery key opens it. Each change of the cluster b
 """
 
 import base64
-import getpass
 import io
 import json
 import os
 import secrets
-import socket
 import tarfile
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -29,16 +28,17 @@ from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.files import extract_here
 from holdfast.runner.releases import packed
-from holdfast.runner.runs import JOURNAL_FILES
+from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
 from holdfast.runner.site import RunError
 from holdfast.runner.vault import private_folder
 from holdfast.wire.base import Wire
 
+KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 STAMP = "state.json"
 # The one file that names all others.
 CURRENT = "current"
 RELEASES = "releases"
-# So many of the last runs come along, without the reports of drills.
+# So many of the last runs come along with their plans and journals.
 RUNS = 200
 _NONCE_BYTES = 12
 _TOP = ("vault.json", "known_hosts.json", "ca.crt", STAMP)
@@ -46,6 +46,10 @@ _TOP = ("vault.json", "known_hosts.json", "ca.crt", STAMP)
 
 class NoStateError(RunError):
     """No server keeps a state of the cluster."""
+
+
+class WrongKeyError(RunError):
+    """A recovery key does not open the state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,16 +75,26 @@ def read_stamp(folder: Path) -> Stamp:
         return Stamp()
 
 
-def newest(ledgers: Iterable[Mapping[str, Any]]) -> Stamp:
-    """Return the newest stamp of the servers' ledgers."""
-    return max((Stamp(**each["state"]) for each in ledgers), key=lambda stamp: stamp.number)
+def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
+    """Raise RunError when the stamps of servers tell of a change that an operator's folder does not know."""
+    there = max((Stamp(**each) for each in stamps), key=lambda stamp: stamp.number, default=Stamp())
+    if there.follows(read_stamp(folder)):
+        raise RunError(
+            f"{there.by} changed the cluster at {there.at} (holdfast {there.command}), and this folder does not "
+            "know of it: holdfast join brings it up to date"
+        )
+
+
+async def listings(fleet: Fleet) -> dict[str, agent.Data]:
+    """Return the ``stamp`` of the state and the ``names`` of its files, for each host that answers and keeps one."""
+    answers, _ = await each_host(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
+    return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
 async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, str]:
     """Bring the state that the servers keep up to date; return the hosts where that failed, with the reason."""
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
-    who = f"{getpass.getuser()} on {socket.gethostname()}"
-    stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, who, command)
+    stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
     (folder / STAMP).write_text(json.dumps(asdict(stamp)) + "\n")
     releases = {path.name: path for path in (folder / RELEASES).glob("*.tar.gz")}
     request = {"names": [CURRENT, *releases], "stamp": asdict(stamp)}
@@ -103,8 +117,9 @@ async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, 
 
 def _small_files(folder: Path) -> Iterator[tuple[str, Path, int]]:
     """Yield all that an operator needs but the contents of releases, as `packed` wants it."""
-    runs = sorted((folder / "runs").glob("*"))[-RUNS:]
-    journals = (run / name for run in runs for name in JOURNAL_FILES)
+    runs = sorted((folder / "runs").glob("*"))
+    journals = [run / name for run in runs for name in SUMMARY_FILES]
+    journals += [run / name for run in runs[-RUNS:] for name in DETAIL_FILES]
     for path in (*(folder / name for name in _TOP), *sorted(folder.glob("release*")), *journals):
         if path.is_file():
             yield str(path.relative_to(folder)), path, 0o600
@@ -115,16 +130,35 @@ async def pull(fleet: Fleet, key: str, folder: Path) -> Stamp:
 
     Raises NoStateError when there is none, RunError when the key does not open it, or the folder has a newer one.
     """
-    answers, _ = await each_host(fleet, lambda _host, wire: agent.ask(wire, "state", {"wanted": ""}))
-    stamps = {host: Stamp(**answer["stamp"]) for host, answer in answers.items() if answer["stamp"]}
-    if not stamps:
+    wire, listing = await _newest(fleet)
+    return await _open(partial(_read, wire), listing["names"], key, folder)
+
+
+async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
+    """Add the runs of other operators to a folder, which stays stale in all else. Raises RunError."""
+    if not fleet.wires:
+        raise RunError("no host answered")
+    wire, listing = await _newest(fleet)
+    if not Stamp(**listing["stamp"]).follows(read_stamp(folder)):
+        return
+    try:
+        current = unseal(key, await _read(wire, CURRENT))
+    except WrongKeyError:
+        raise RunError("the cluster has a new recovery key: holdfast join asks for it") from None
+    with _unpacked(current, folder) as fresh:
+        _move(fresh.glob("runs/*/*"), fresh, folder)
+
+
+async def _newest(fleet: Fleet) -> tuple[Wire, agent.Data]:
+    found = await listings(fleet)
+    if not found:
         raise NoStateError("no server keeps a state: the cluster was never applied, or by an older version only")
-    host = max(stamps, key=lambda each: stamps[each].number)
+    host = max(found, key=lambda each: found[each]["stamp"]["number"])
+    return fleet.wires[host], found[host]
 
-    async def read(name: str) -> bytes:
-        return base64.b64decode((await agent.ask(fleet.wires[host], "state", {"wanted": name}))["data"])
 
-    return await _open(read, answers[host]["names"], key, folder)
+async def _read(wire: Wire, name: str) -> bytes:
+    return base64.b64decode((await agent.ask(wire, "state", {"wanted": name}))["data"])
 
 
 async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path) -> Stamp:
@@ -178,25 +212,34 @@ async def _open(
     read: Callable[[str], Awaitable[bytes]], names: Iterable[str], key: str, folder: Path, without: str = ""
 ) -> Stamp:
     """Put a state into an operator's folder, but for one file of it. Raises RunError when the folder's is newer."""
-    current = unseal(key, await read(CURRENT))
-    private_folder(folder)
-    # Beside its place first: what ends half-way must not leave half a vault.
-    with TemporaryDirectory(dir=folder) as beside:
-        fresh = Path(beside)
-        with tarfile.open(fileobj=io.BytesIO(current)) as tar:
-            extract_here(tar, fresh)
+    with _unpacked(unseal(key, await read(CURRENT)), folder) as fresh:
         stamp = read_stamp(fresh)
         if read_stamp(folder).number > stamp.number:
             raise RunError(f"{folder} is newer than the state of {stamp.at} that is kept: nothing was changed")
         (fresh / RELEASES).mkdir()
         for release in sorted({*names} - {CURRENT, *_names(folder / RELEASES)}):
             (fresh / RELEASES / release).write_bytes(unseal(key, await read(release)))
-        for path in sorted(each for each in fresh.rglob("*") if each.is_file() and each.name != without):
-            place = folder / path.relative_to(fresh)
-            private_folder(place.parent)
-            path.chmod(0o600)
-            path.replace(place)
+        # The stamp last: a folder that got only a part must still count as stale.
+        files = (each for each in fresh.rglob("*") if each.is_file() and each.name != without)
+        _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
     return stamp
+
+
+@contextmanager
+def _unpacked(current: bytes, folder: Path) -> Iterator[Path]:
+    """Yield the small files of a state beside their place: what ends half-way must not leave half a vault."""
+    private_folder(folder)
+    with TemporaryDirectory(dir=folder) as beside, tarfile.open(fileobj=io.BytesIO(current)) as tar:
+        extract_here(tar, Path(beside))
+        yield Path(beside)
+
+
+def _move(files: Iterable[Path], source: Path, target: Path) -> None:
+    for path in tuple(files):
+        place = target / path.relative_to(source)
+        private_folder(place.parent)
+        path.chmod(0o600)
+        path.replace(place)
 
 
 def _names(folder: Path) -> set[str]:
@@ -210,11 +253,11 @@ def seal(key: str, data: bytes) -> bytes:
 
 
 def unseal(key: str, data: bytes) -> bytes:
-    """Return what was sealed. Raises RunError for another key, and for data that was changed."""
+    """Return what was sealed. Raises WrongKeyError for another key, and for data that was changed."""
     try:
         return AESGCM(_cipher_key(key)).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
     except InvalidTag:
-        raise RunError("that is not this cluster's recovery key: is it typed as it is written?") from None
+        raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced") from None
 
 
 def _cipher_key(key: str) -> bytes:

@@ -40,7 +40,7 @@ def history_lines(past: Iterable[Past]) -> RenderableType:
     runs = tuple(past)
     if not runs:
         return Page((say("nothing was done to this cluster yet"),))
-    return Page(columns([_titles("begun (UTC)", "verb", "design", "result"), *map(_run, runs)]))
+    return Page(columns([_titles("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
 
 
 def _titles(*words: str) -> tuple[Text, ...]:
@@ -48,7 +48,8 @@ def _titles(*words: str) -> tuple[Text, ...]:
 
 
 def _run(run: Past) -> tuple[Text, ...]:
-    return Text(_moment(run.begun)), Text(run.verb), Text(run.digest[:12], "dim"), _result(run.result)
+    said = (Text(clean(each)) for each in (run.by, run.command or run.verb))
+    return Text(run.id, "dim"), Text(_moment(run.begun)), *said, Text(run.digest[:12], "dim"), _result(run.result)
 
 
 def _moment(iso: str) -> str:

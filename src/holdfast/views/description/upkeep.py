@@ -41,6 +41,6 @@ def symptoms(design: Design) -> Iterator[tuple[str, str]]:
         yield "Somebody dropped a table", "holdfast restore --before-drop --table NAME; newer data of others stay"
         yield "Somebody deleted other data", "holdfast restore --to MOMENT --beside opens a copy from before"
         hosts = " ".join(host.name for host in design.spec.hosts)
-        yield "All servers are lost", f"holdfast state pull, then holdfast replace {hosts}"
+        yield "All servers are lost", f"holdfast join, then holdfast replace {hosts}"
     yield "Somebody changed a server by hand", "holdfast diff shows it, holdfast apply mends it"
-    yield "Your own computer is lost", "holdfast state pull, on another one, with the recovery key"
+    yield "Your own computer is lost", "holdfast join, on another one, with the recovery key"
