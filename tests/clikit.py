@@ -37,14 +37,14 @@ class Settled(Machine):
         return found if argv == agent.ARGV else replace(found, stdout=self.says)
 
     def _state(self, part: Data) -> Data:
-        if part["kind"] != "link":
+        if not _is_release(part):
             return {"state": "same"}
         self.live = self.live or part["target"]
         return {"state": "same" if part["target"] == self.live else "differs", "why": "it points elsewhere"}
 
     def _do(self, member: str, part: Data) -> None:
         self.done.append(part["key"])
-        if part["kind"] == "link":
+        if _is_release(part):
             self.live = part["target"]
 
     def _observe(self, request: Data) -> list[Data]:
@@ -55,6 +55,10 @@ class Settled(Machine):
 
     def _hold(self, request: Data) -> list[Data]:
         return [{"event": "answer", "answer": {"held": not self.locked, "by": "somebody", "left": {}}}]
+
+
+def _is_release(part: Data) -> bool:
+    return bool(part["kind"] == "link" and part["path"].endswith("/current"))
 
 
 class Person:

@@ -7,14 +7,15 @@ import pytest
 from ruamel.yaml import YAML
 
 import house
-from holdfast.components.prometheus.members import _as_data
-from holdfast.components.prometheus.service.members import figures, probe_of
+from holdfast.components.prometheus.service.members import figures
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
+from holdfast.model.probing import probe_of
+from holdfast.model.programs import _as_data
 from holdfast.model.watch import Output, Reading, State, reading_of
 from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
@@ -78,7 +79,9 @@ def test_somebody_is_told_in_one_way() -> None:
 def test_a_server_understands_an_answer_as_the_operator_does(component: str, sample: Any) -> None:
     probe = probes(component)[probe_of_sample(sample)]
     member = Member(component, "a")
-    travelled = probe_of(json.loads(json.dumps(_as_data(Neighbour(member, True, (probe,)), probe))))
+    travelled = probe_of(
+        json.loads(json.dumps(_as_data(Neighbour(member, True, (probe,), (), (), (), None, None), probe)))
+    )
     data = json.loads(sample.read_text())
     data.pop("expect")
     assert reading_of(travelled, Output(**data)) == reading_of(probe, Output(**data))

@@ -201,9 +201,11 @@ def test_a_member_is_hit_where_it_runs() -> None:
 def test_every_unit_with_processes_can_be_killed_hung_restarted_and_kept_down(layout: str) -> None:
     names = faults(layout).keys()
     for component in design(layout).components:
-        if component not in ("firewall", "pki"):
+        if component not in ("firewall", "patcher", "pki"):
             assert [name for name in names if name.startswith(component) and name.endswith("-kill")], component
-    assert not [name for name in names if name.startswith(("firewall", "pki"))], "no process, nothing to kill"
+    assert not [name for name in names if name.startswith(("firewall", "patcher", "pki"))], (
+        "no process, nothing to kill"
+    )
     for name in [name.removesuffix("-restart") for name in names if name.endswith("-restart")]:
         assert {f"{name}-kill", f"{name}-hang", f"{name}-down"} <= names
 

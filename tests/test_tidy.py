@@ -36,7 +36,7 @@ FORBIDDEN = {("drills", "lab")}
 PURE = ("model", "components", "design")
 IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", "threading", "aiohttp", "asyncssh"}
 # The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
-READERS = {"src/holdfast/design/load.py"}
+READERS = {"src/holdfast/design/load.py", "src/holdfast/model/probing.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 # Its own parts that decide are pure all the same.
 DECIDING = {

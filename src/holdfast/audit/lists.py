@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.audit.tracker import Hole, read_exploited, read_holes
+from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
 
@@ -75,3 +76,12 @@ async def fetch(folder: Path) -> dict[str, str]:
         draft.write_bytes(answer.body)
         draft.replace(folder / name)
     return failed
+
+
+async def newest_lists(cluster_file: Path, carried: Path | None) -> Lists:
+    """Return the lists of a carried folder, or else the newest that this computer can get."""
+    if carried:
+        return read_lists(carried, {})
+    folder = cluster_file.resolve().parent / FOLDER / "lists"
+    private_folder(folder)
+    return read_lists(folder, await fetch(folder))

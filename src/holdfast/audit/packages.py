@@ -1,50 +1,53 @@
 """Packages: missing updates, known holes, and what does not come from Debian. Pure."""
 
-import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 
-from holdfast.audit.facts import Facts
+from holdfast.audit.facts import Facts, InstalledPackage
 from holdfast.audit.lists import EXPLOITED, HOLES, Lists
 from holdfast.audit.result import AuditFinding, Check, Severity, Unknown, several
 from holdfast.audit.tracker import Hole, sources
+from holdfast.model.updates import read_updates
 
 HOLES_KNOWN, UPDATES, ELSEWHERE = "known holes", "missing updates", "packages from elsewhere"
-# What `apt-get -s` prints: name, installed and new version, and where that one is from.
-_UPDATE = re.compile(r"Inst (\S+) \[([^]]+)\] \((\S+) (.*)")
-SECURITY, DEBIAN = "Debian-Security", "Debian"
+DEBIAN = "Debian"
 # The lists of holes change daily. Debian's own lists for apt are good for a week.
 LIST_AGE, APT_AGE = timedelta(days=2), timedelta(days=7)
-REMEDY = "install the updates: apt-get update, then apt-get upgrade, host by host; holdfast apply restarts in turns"
+REMEDY = "holdfast patch installs security updates, host by host; with --all, the other updates too"
 
 
 def judge(host: str, facts: Facts, lists: Lists) -> Iterator[AuditFinding]:
     """Yield what is wrong with the packages of one host."""
-    updates = [found.groups() for line in facts.updates if (found := _UPDATE.match(line))]
-    versions = sources(facts.packages, facts.kernel)
+    updates = [each for each in read_updates(facts.updates) if each.old]
     source_of = {each.name: each.source for each in facts.packages}
     told = set()
-    for source, version in versions.items():
-        holes = [each for each in lists.holes.get(source, ()) if each.is_in(version)]
-        urgent = [each for each in holes if each.mended or each.name in lists.exploited]
-        if urgent:
-            told.add(source)
-            yield _holes(host, source, version, urgent, lists)
+    for source, version, holes in urgent_holes(facts.packages, facts.kernel, lists):
+        told.add(source)
+        yield _holes(host, source, version, holes, lists)
     others = []
-    for name, old, new, origin in updates:
-        if SECURITY not in origin:
-            others.append(name)
-        elif source_of.get(name) not in told:
-            what = f"{name} lacks a security update"
-            yield AuditFinding(
-                UPDATES, name, Severity.MEDIUM, what, f"{old} is installed, {new} is there", REMEDY, (host,)
-            )
+    for update in updates:
+        if not update.security:
+            others.append(update.name)
+        elif source_of.get(update.name) not in told:
+            what = f"{update.name} lacks a security update"
+            evidence = f"{update.old} is installed, {update.new} is there"
+            yield AuditFinding(UPDATES, update.name, Severity.MEDIUM, what, evidence, REMEDY, (host,))
     if others:
         evidence = several(others)
         yield AuditFinding(
             UPDATES, "other updates", Severity.LOW, "packages have newer versions", evidence, REMEDY, (host,)
         )
-    yield from _strangers(host, facts, {name for name, _, _, origin in updates if DEBIAN in origin})
+    yield from _strangers(host, facts, {each.name for each in updates if DEBIAN in each.origin})
+
+
+def urgent_holes(
+    packages: Iterable[InstalledPackage], kernel: str, lists: Lists
+) -> Iterator[tuple[str, str, list[Hole]]]:
+    """Yield source, version and holes, where these have an update or are known to be exploited."""
+    for source, version in sources(packages, kernel).items():
+        holes = [each for each in lists.holes.get(source, ()) if each.is_in(version)]
+        if urgent := [each for each in holes if each.mended or each.name in lists.exploited]:
+            yield source, version, urgent
 
 
 def _holes(host: str, source: str, version: str, holes: list[Hole], lists: Lists) -> AuditFinding:

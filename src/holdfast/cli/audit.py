@@ -3,21 +3,28 @@
 import asyncio
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 
 from holdfast.audit.audit import audit as audited
-from holdfast.audit.lists import Lists, fetch, read_lists
+from holdfast.audit.lists import newest_lists
 from holdfast.audit.result import Audit, Severity, compared
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, authority_file, cluster_of, open_design
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    FileOption,
+    ListsOption,
+    WithoutOption,
+    authority_file,
+    cluster_of,
+    open_design,
+)
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import connect_all
 from holdfast.runner.runs import past_runs, read_json, recorded
 from holdfast.runner.site import UnreachableError
-from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.views.audit import audit_lines, audit_markdown
 from holdfast.views.audit_page import audit_page
 
@@ -26,12 +33,7 @@ RESULT = "audit.json"
 
 def audit(
     file: FileOption = CLUSTER_FILE,
-    lists: Annotated[
-        Path | None,
-        typer.Option(
-            "--lists", help="A folder with lists of known holes that were carried here; nothing is fetched."
-        ),
-    ] = None,
+    lists: ListsOption = None,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
@@ -59,17 +61,10 @@ async def _audit(cluster: Cluster, carried: Path | None) -> Audit:
         if not fleet.wires:
             raise UnreachableError("\n".join(["no host answered:", *fleet.unreachable.values()]))
         say("looking at the servers from outside, from each other and from within: about a minute")
-        lists = read_lists(carried, {}) if carried else await _fetched(cluster.file)
+        lists = await newest_lists(cluster.file, carried)
         return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
     finally:
         await fleet.close()
-
-
-async def _fetched(file: Path) -> Lists:
-    """Return the newest lists that this computer can have."""
-    folder = file.resolve().parent / FOLDER / "lists"
-    private_folder(folder)
-    return read_lists(folder, await fetch(folder))
 
 
 def _former(file: Path) -> dict[str, Any]:

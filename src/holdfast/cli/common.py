@@ -36,6 +36,10 @@ TimeoutOption = Annotated[
 WithoutOption = Annotated[
     list[str] | None, typer.Option("--without", help="Leave a host out on purpose; may be given again.")
 ]
+ListsOption = Annotated[
+    Path | None,
+    typer.Option("--lists", help="A folder with lists of known holes that were carried here; nothing is fetched."),
+]
 TakeOverOption = Annotated[
     bool, typer.Option("--take-over", help="Agree to the end of services that run there already; their data stays.")
 ]

@@ -151,6 +151,17 @@ VERBS = {
         "Move the lead of the database or the cache in a planned way.",
         ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
     ),
+    "patch": Verb(
+        CHANGE,
+        "Install updates host by host, with restarts and reboots.",
+        (
+            "holdfast patch --check",
+            "holdfast patch",
+            "holdfast patch --all",
+            "holdfast patch openssl libssl3t64",
+            "holdfast patch --rollback",
+        ),
+    ),
     "restart": Verb(
         CHANGE,
         "Restart an application, or another layer, host by host.",

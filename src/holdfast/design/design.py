@@ -17,7 +17,7 @@ from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
-from holdfast.model.parts import OWN_NAMES, PICTURE, Certificate, File, Package, Part, Secret, Step, values_in
+from holdfast.model.parts import OWN_NAMES, PICTURE, Certificate, File, Package, Part, Secret, Step, Unit, values_in
 from holdfast.model.spec import Finding, Problem, Spec
 from holdfast.model.terms import Terms
 
@@ -155,10 +155,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         )
         for member in declarations
     }
-    parts = {
-        member: (*instances[member.component].component.build(context), *_looking_after(member, instances, contexts))
-        for member, context in contexts.items()
-    }
+    stages = bind.stages(instances, bindings)
+    parts = _build(instances, contexts, stages)
     bind.refuse_double_claims(declarations, parts)
     _refuse_unknown_values(parts)
     return Design(
@@ -167,20 +165,39 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         declarations=MappingProxyType(declarations),
         bindings=bindings,
         flows=flows,
-        stages=bind.stages(instances, bindings),
+        stages=stages,
         contexts=MappingProxyType(contexts),
         parts=MappingProxyType(parts),
     )
 
 
-def _looking_after(member: Member, instances: bind.Instances, contexts: Mapping[Member, Context]) -> tuple[Part, ...]:
-    """Return the parts by which a member looks after all that are on its host."""
-    look_after = instances[member.component].component.monitoring.look_after
-    if look_after is None:
-        return ()
-    own = ((each, instances[each.component].component) for each in contexts if each.host == member.host)
-    return look_after(
-        contexts[member], tuple(Neighbour(each, engine.vital, engine.probes(contexts[each])) for each, engine in own)
+def _build(
+    instances: bind.Instances, contexts: Mapping[Member, Context], stages: tuple[tuple[str, ...], ...]
+) -> dict[Member, tuple[Part, ...]]:
+    """Return the parts of every member: its own, and those by which it looks after the others on its host."""
+    parts = {member: instances[member.component].component.build(context) for member, context in contexts.items()}
+    neighbours: dict[str, list[Neighbour]] = {}
+    for each in (instances[name] for stage in stages for name in stage):
+        for member in (Member(each.name, host) for host in each.hosts):
+            neighbours.setdefault(member.host, []).append(_neighbour(each.component, contexts[member], parts[member]))
+    for member, context in contexts.items():
+        if look_after := instances[member.component].component.monitoring.look_after:
+            parts[member] += look_after(context, tuple(neighbours[member.host]))
+    return parts
+
+
+def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> Neighbour:
+    units = (part.name for part in parts if isinstance(part, Unit) and part.running)
+    leading = engine.leading
+    return Neighbour(
+        member=context.member,
+        vital=engine.vital,
+        probes=engine.probes(context),
+        services=() if engine.system else tuple(name for name in units if name.endswith(".service")),
+        roles=leading.roles,
+        standby_roles=leading.standby_roles,
+        handover=leading.handover(context, "") if leading.handover and len(context.peers) > 1 else None,
+        drain_host=engine.drain_host(context),
     )
 
 

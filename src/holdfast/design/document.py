@@ -216,6 +216,21 @@ class DrillsEntry(Section):
     )
 
 
+_DAY = "(Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
+_WEEKLY = matching(f"(({_DAY}(,{_DAY})* )?([01][0-9]|2[0-3]):[0-5][0-9])?", "a time such as Sun 03:00 or 03:00")
+
+
+class PatchEntry(Section):
+    """When the servers install security updates by themselves."""
+
+    every: Annotated[str, AfterValidator(_WEEKLY)] = Field(
+        default="",
+        examples=["Sun 03:00"],
+        description="Days and time in UTC: Sun 03:00, Tue,Fri 04:30, or 03:00 for every day. By default only "
+        "`holdfast patch` installs updates.",
+    )
+
+
 HostForm = Annotated[
     Annotated[HostEntry, Tag("host")] | Annotated[Address, Tag("address")], Discriminator(_host_kind)
 ]
@@ -241,3 +256,4 @@ class Document(Section):
     promises: PromisesEntry = Field(default_factory=PromisesEntry, description="What was promised, to be measured.")
     ssh: SshEntry = Field(default_factory=SshEntry, description="How the servers are reached by Holdfast.")
     drills: DrillsEntry = Field(default_factory=DrillsEntry, description="Failures on purpose.")
+    patch: PatchEntry = Field(default_factory=PatchEntry, description="Security updates on a schedule.")

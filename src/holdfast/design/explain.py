@@ -11,6 +11,7 @@ from holdfast.design.document import (
     DrillsEntry,
     HostEntry,
     LayerEntry,
+    PatchEntry,
     PromisesEntry,
     SshEntry,
     duration,
@@ -94,3 +95,4 @@ def _rest(spec: Spec) -> Iterator[Row]:
     yield ("ssh", "key"), ssh.key, _doc(SshEntry, "key")
     yield ("drills", "allowed"), spec.drills_allowed, _doc(DrillsEntry, "allowed")
     yield ("drills", "stop_after"), duration(spec.drills_stop_s), _doc(DrillsEntry, "stop_after")
+    yield ("patch", "every"), spec.patch_every, _doc(PatchEntry, "every")

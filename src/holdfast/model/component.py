@@ -7,6 +7,7 @@ from typing import Generic, Literal, TypeGuard, TypeVar
 from holdfast.model.member import Member
 from holdfast.model.outgoing import Outgoing, UntrustedUser
 from holdfast.model.spec import Host, Layer, Options, Spec
+from holdfast.model.task import Task
 from holdfast.model.terms import Terms
 from holdfast.model.watch import Probe
 
@@ -166,18 +167,27 @@ class Context:
 
 
 @dataclass(frozen=True, slots=True)
-class Neighbour:
-    """A member on the same host, as somebody knows it who looks after it. ``vital``: customers depend on it."""
-
-    member: Member
-    vital: bool
-    probes: tuple[Probe, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class Drain:
-    """Commands on a client's host that take one server out of use and put it back."""
+    """Commands that take a server out of use and put it back."""
 
     out: tuple[str, ...]
     back: tuple[str, ...]
     settle_s: float = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Neighbour:
+    """A member on the same host, as somebody knows it who looks after it. ``vital``: customers depend on it.
+
+    ``services``: those that it runs, unless it is part of the system. ``handover``: None when nobody could take its
+    lead. For the rest, see `Leading` and `Component`.
+    """
+
+    member: Member
+    vital: bool
+    probes: tuple[Probe, ...]
+    services: tuple[str, ...]
+    roles: tuple[str, ...]
+    standby_roles: tuple[str, ...]
+    handover: Task | None
+    drain_host: Drain | None

@@ -143,7 +143,7 @@ class Diagnostics:
 class Monitoring:
     """What an engine does that looks after others.
 
-    - ``look_after(context, neighbours)``: further parts, from the probes of all members on its host.
+    - ``look_after(context, neighbours)``: further parts, from all members on its host, in start order.
     - ``alert_commands``: how it lists alerts, and sends one for trying: `holdfast alert`. ``log_search``: how its log
       lines are searched: `holdfast logs`. ``web_console``: where it serves the page that shows the cluster.
     """
@@ -170,6 +170,7 @@ class Component:
     - ``vital``: customers depend on it. What is not vital makes a cluster degraded at most, never down, and holds up
       neither an apply nor a drill. ``system``: it comes before all others on every host.
     - ``drain(context, server)``: how it takes a server out of use while that is changed; None: it does not.
+    - ``drain_host``: what it does before its own host is patched, and afterwards. Both may be run more than once.
     """
 
     name: str
@@ -186,6 +187,7 @@ class Component:
     vital: bool = True
     system: bool = False
     drain: Callable[[Context, Member], Drain | None] | None = None
+    drain_host: Callable[[Context], Drain | None] = lambda _context: None
     rules: Rules = Rules()
     leading: Leading = Leading()
     releases: Releases = Releases()

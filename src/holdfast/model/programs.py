@@ -3,13 +3,19 @@
 Members of one host may have the same package: each brings it, and there is one of it.
 """
 
+import json
 from collections.abc import Iterable
+from functools import partial
 from hashlib import sha256
+from typing import Any
 
-from holdfast.model.parts import Directory, Effect, File, Part
+from holdfast.model.component import Neighbour
+from holdfast.model.parts import Directory, Effect, File, Part, literal
 from holdfast.model.templates import module, program
+from holdfast.model.watch import Probe
 
 LIBRARY = "/usr/local/lib/holdfast"
+PROBES = "/etc/holdfast/probes.json"
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 PYTHONPATH={library} PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE=1 exec /usr/bin/python3 -m {start}"$@"
@@ -38,8 +44,36 @@ def launcher(name: str, start: str) -> File:
 
 def dcs_client() -> tuple[Part, ...]:
     """Return `model/dcs.py` as programs import it, those in a package and those in a file of their own."""
-    folder = f"{LIBRARY}/holdfast/model"
-    return (Directory(folder), File(f"{folder}/dcs.py", module("holdfast.model.dcs")))
+    return (Directory(f"{LIBRARY}/holdfast/model"), shared("holdfast.model.dcs"))
+
+
+def shared(name: str) -> File:
+    """Return a module of Holdfast that programs on servers import by its usual name."""
+    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module(name))
+
+
+def probing(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
+    """Return `model/probing.py`, the file `PROBES` for it, and the modules that understand the answers."""
+    probes = [_as_data(each, probe) for each in neighbours for probe in each.probes]
+    modules = sorted({"holdfast.model.probing", "holdfast.model.watch", *(each["module"] for each in probes)})
+    lines = ",\n".join(json.dumps(each, ensure_ascii=False) for each in probes)
+    return (*map(shared, modules), File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
+
+
+def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
+    """Return a probe as data: its reader is a function of a module, with options."""
+    read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
+    return {
+        "member": neighbour.member.component,
+        "vital": neighbour.vital,
+        "probe": probe.name,
+        "argv": probe.argv,
+        "timeout_s": probe.timeout_s,
+        "units": probe.units,
+        "module": read.__module__,
+        "read": read.__name__,
+        "options": options,
+    }
 
 
 def digest(parts: Iterable[Part]) -> str:

@@ -196,6 +196,7 @@ class Spec:
     ssh: Ssh
     drills_allowed: bool = False
     drills_stop_s: float = 120.0
+    patch_every: str = ""
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 

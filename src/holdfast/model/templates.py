@@ -4,6 +4,7 @@ import sys
 from contextlib import suppress
 from functools import cache
 from importlib.resources import files
+from importlib.util import find_spec
 from pathlib import Path
 
 from jinja2 import BytecodeCache, Environment, PackageLoader, StrictUndefined
@@ -69,8 +70,10 @@ def program(package: str, name: str) -> str:
 @cache
 def module(name: str) -> str:
     """Return the text of a module that goes to servers as it is. Raises OSError when there is none."""
-    package, _, file = name.rpartition(".")
-    return (files(package) / f"{file}.py").read_text()
+    found = find_spec(name)
+    if found is None or found.origin is None:
+        raise FileNotFoundError(f"there is no module {name}")
+    return Path(found.origin).read_text()
 
 
 @cache

@@ -19,12 +19,12 @@ from holdfast.model.parts import Effect
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, NoMomentError
 from holdfast.model.watch import Output, Reading
-from holdfast.runner import authority, builds, converge, fitting, logs, remote_tasks, state
+from holdfast.runner import authority, builds, converge, fitting, logs, patching, remote_tasks, state
 from holdfast.runner.builds import Build
 from holdfast.runner.causes import explained
 from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, observe, survey
 from holdfast.runner.lock import locked
-from holdfast.runner.operation import Fit, Operation, Restart
+from holdfast.runner.operation import Fit, Operation, Patch, Restart
 from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
 from holdfast.runner.releases import Releases
 from holdfast.runner.runs import Run, recorded
@@ -224,6 +224,8 @@ class Cluster:
                             await converge.restart(site, step.component)
                         case Fit():
                             await fitting.fit(site, step)
+                        case Patch():
+                            await patching.carry_out(site, step, self.connect)
                         case _:
                             await remote_tasks.carry_out(site, step)
                 if any(isinstance(step, Plan) for step in operation.steps):

@@ -27,7 +27,7 @@ Connect = Callable[[str], Awaitable[Wire]]
 class Fleet:
     """Open wires by host, and the hosts that could not be reached with the reason."""
 
-    wires: Mapping[str, Wire]
+    wires: dict[str, Wire]
     unreachable: Mapping[str, str]
 
     async def close(self) -> None:

@@ -93,6 +93,8 @@ def _owner(command: str) -> dict[str, str]:
 def _words(owner: str) -> str:
     try:
         data = json.loads(owner)
+        if "patching" in data:
+            return "locked: this host is being patched; holdfast patch follows that to its end"
         who, since = f"{data['user']} on {data['machine']}", f"'holdfast {data['command']}' since {data['since']}"
         if "what" in data:
             how = "the same command follows it, systemctl stop holdfast-task on that host ends it"

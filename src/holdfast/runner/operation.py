@@ -9,6 +9,7 @@ from holdfast.model.backup import Copy
 from holdfast.model.member import Member
 from holdfast.model.restore import Moment
 from holdfast.model.task import Task
+from holdfast.model.updates import Order
 from holdfast.model.watch import Reading
 from holdfast.runner.gate import in_roles
 from holdfast.runner.plan import Plan
@@ -48,6 +49,17 @@ class Fit:
 
 
 @dataclass(frozen=True, slots=True)
+class Patch:
+    """A host carries out an order to change its packages; the other words are for people, as those of a `Task`."""
+
+    host: str
+    order: Order
+    what: str
+    why: str
+    interrupts: str
+
+
+@dataclass(frozen=True, slots=True)
 class Operation:
     """Steps in their order: tasks that components return, restarts, and plans, which bring the servers to the design.
 
@@ -55,7 +67,7 @@ class Operation:
     """
 
     command: str
-    steps: tuple[Task | Plan | Restart | Fit, ...]
+    steps: tuple[Task | Plan | Restart | Fit | Patch, ...]
 
 
 def handover(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:

@@ -10,7 +10,7 @@ from rich.text import Text
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
-from holdfast.runner.operation import Fit, Restart
+from holdfast.runner.operation import Fit, Patch, Restart
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.looks import ACTIONS, EFFECTS
 from holdfast.views.page import BLANK, Line, Page, columns, say
@@ -43,7 +43,7 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
     return Page((*lines, Line(summary(plan))))
 
 
-def step_lines(step: Task | Plan | Restart | Fit) -> RenderableType:
+def step_lines(step: Task | Plan | Restart | Fit | Patch) -> RenderableType:
     """Return what a step of an operation will do, with its reason and what it interrupts."""
     if isinstance(step, Plan):
         return plan_lines(step, diffs=False)

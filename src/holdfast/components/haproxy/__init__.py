@@ -4,7 +4,7 @@ from holdfast.components.haproxy.build import build, check, declare, place
 from holdfast.components.haproxy.faults import MILESTONES
 from holdfast.components.haproxy.symptoms import SYMPTOMS
 from holdfast.components.haproxy.watch import probes
-from holdfast.components.haproxy.web import drain
+from holdfast.components.haproxy.web import drain, drain_host
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
 from holdfast.model.outage import while_one_is_left
 
@@ -16,6 +16,7 @@ component = Component(
     build=build,
     probes=probes,
     drain=drain,
+    drain_host=drain_host,
     rules=Rules(check=check, outage=while_one_is_left("applications reach neither database nor cache")),
     drills=Drills(milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

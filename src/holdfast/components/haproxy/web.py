@@ -22,6 +22,8 @@ INSIDE, MARKS = "/var/lib/haproxy/edge", "/edge/drained"
 DRAINED = f"{RUN}/drained"
 # Also a mark: servers are changed one by one, so two releases may be in use.
 CHANGING = f"{RUN}/changing"
+# A balancer that does not run gets no requests anyway.
+_TELL = 'echo "$0" | socat - UNIX-CONNECT:/run/haproxy/admin.sock || true'
 # Some programs know headers by this spelling only. The balancer would write all names in small letters.
 SPELLINGS = (
     *("Accept", "Accept-Language", "Authorization", "Connection", "Content-Length", "Content-Type", "Cookie", "Host"),
@@ -110,3 +112,13 @@ def drain(context: Context, server: Member) -> Drain | None:
     name, binding = known
     where = f"{binding.host.address}:{binding.offer.port}"
     return Drain((DRAIN, "out", name, where), (DRAIN, "back", name), settle_s=0.5)
+
+
+def drain_host(context: Context) -> Drain | None:
+    """Have this host tell all edge hosts that its applications want no new requests; what has begun goes on."""
+    checks = [f"here_{each.name}/{one}" for each in applications(context) if each.here for one in ("first", "second")]
+
+    def set_to(state: str) -> tuple[str, ...]:
+        return ("sh", "-c", _TELL, "; ".join(f"set server {check} state {state}" for check in checks))
+
+    return Drain(set_to("maint"), set_to("ready")) if checks else None

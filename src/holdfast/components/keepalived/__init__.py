@@ -1,6 +1,6 @@
 """The floating address: on exactly one edge host, and on another within a second."""
 
-from holdfast.components.keepalived.build import build, declare, outage, place
+from holdfast.components.keepalived.build import build, declare, drain_host, outage, place
 from holdfast.components.keepalived.faults import MILESTONES, faults
 from holdfast.components.keepalived.symptoms import SYMPTOMS
 from holdfast.components.keepalived.watch import probes, violations
@@ -15,6 +15,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    drain_host=drain_host,
     rules=Rules(outage=outage),
     leading=Leading(roles=("holder",), violations=violations),
     drills=Drills(faults=faults, milestones=MILESTONES),

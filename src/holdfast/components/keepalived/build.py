@@ -2,7 +2,7 @@
 
 import json
 
-from holdfast.model.component import Context, Declaration, Need, Peer
+from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import LASTING, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit
 from holdfast.model.programs import package
@@ -52,6 +52,12 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def outage(_context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: the address moves."""
     return Outage(MOVE_S if loss.left and not loss.missing else LASTING, "no visitor gets in")
+
+
+def drain_host(context: Context) -> Drain | None:
+    """Give the address to another host, if there is one: a stop sends priority 0."""
+    drain = Drain(("systemctl", "stop", UNIT), ("systemctl", "start", "--no-block", UNIT))
+    return drain if len(context.peers) > 1 else None
 
 
 def build(context: Context) -> tuple[Part, ...]:

@@ -1,6 +1,6 @@
 """The front door: TLS, HTTP/2, and the way to every application server."""
 
-from holdfast.components.nginx.build import build, declare
+from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults
 from holdfast.components.nginx.own import examine, files
 from holdfast.components.nginx.spec import NginxOptions, check, foresee
@@ -18,6 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    drain_host=drain_host,
     rules=Rules(
         check=check,
         foresee=foresee,

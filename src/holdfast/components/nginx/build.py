@@ -4,7 +4,7 @@ import re
 from dataclasses import asdict
 
 from holdfast.components.nginx.spec import NginxOptions, names_of, options_of
-from holdfast.model.component import Context, Declaration, Need, Offer
+from holdfast.model.component import Context, Declaration, Drain, Need, Offer
 from holdfast.model.parts import (
     Certificate,
     Directory,
@@ -60,6 +60,11 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     public = Need("public-certificate", optional=True, flow=False)
     needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public)
     return Declaration((*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), needs, ports=(NOWHERE_PORT,), user=USER)
+
+
+def drain_host(_context: Context) -> Drain:
+    """Tell clients not to keep their connections: these would break when the floating address moves."""
+    return Drain(("install", "-D", "--mode=644", "/dev/null", CLOSING), ("rm", "-f", CLOSING), settle_s=2.0)
 
 
 def build(context: Context) -> tuple[Part, ...]:

@@ -2,7 +2,7 @@
 
 from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, declare
-from holdfast.components.prometheus.members import look_after
+from holdfast.components.prometheus.members import drain_host, look_after
 from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, foresee, place
 from holdfast.components.prometheus.symptoms import SYMPTOMS
 from holdfast.components.prometheus.watch import probes
@@ -19,6 +19,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    drain_host=drain_host,
     rules=Rules(check=check, foresee=foresee, files=files, examine=examine),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(look_after=look_after, alert_commands=alert_commands),

@@ -17,11 +17,15 @@ _WHO = "{{ $labels.member }} on {{ $labels.host }}"
 _FIND = "find what grows: du -xh --max-depth=3 / | sort -h | tail"
 # In force for an hour after a death, and told to nobody: what it brings about on others is not told meanwhile.
 DIED_LATELY = "HostDiedLately"
+# For the first ten minutes of its turn a host may be away.
+_PATCHED = 'holdfast_member_fact{fact="being patched"}'
+_IN_ITS_TURN = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
+_PATCH = "holdfast patch; holdfast status names the packages"
 
 OF_HOSTS = (
     Alert(
         "HostDown",
-        'up{job="host"} == 0',
+        f'up{{job="host"}} == 0 unless on (host) {_IN_ITS_TURN}',
         "host {{ $labels.host }} does not answer"
         '{{ with query "holdfast_interruption_seconds > 0" }}; nobody could write to the database for about '
         '{{ . | first | value | printf "%.0f" }} s{{ end }}',
@@ -38,7 +42,7 @@ OF_HOSTS = (
     ),
     Alert(
         "EngineNotWell",
-        'holdfast_member_state{vital="true"} > 1',
+        f'holdfast_member_state{{vital="true"}} > 1 unless on (host) {_IN_ITS_TURN}',
         f"{_WHO}: {_says('reason', 'reason')}",
         _says("reason", "remedy"),
         for_s=75,
@@ -55,8 +59,8 @@ OF_HOSTS = (
     ),
     Alert(
         "MemberWarns",
-        # (Disks have alerts of their own, which come sooner.)
-        'max by (host, member) (holdfast_member_warning{warning!~"the disk of .*|SSH takes .*"}) == 1',
+        # (Disks and open updates have alerts of their own.)
+        'max by (host, member) (holdfast_member_warning{warning!~"the disk of .*|SSH takes .*|open .*"}) == 1',
         f"{_WHO}: {_says('warning', 'warning')}",
         "nothing is broken yet; holdfast status shows it, too",
         for_s=900,
@@ -73,6 +77,26 @@ OF_HOSTS = (
         "{{ $value }} services of {{ $labels.host }} have run an older version than is installed for a week",
         "holdfast apply restarts them, one member at a time",
         for_s=7 * 86400,
+    ),
+    Alert(
+        "SecurityUpdatesOverdue",
+        'holdfast_member_fact{fact="days unpatched"} > 7',
+        "security updates have been open on {{ $labels.host }} for {{ $value }} days",
+        _PATCH,
+    ),
+    Alert(
+        "ExploitedHoleOpen",
+        'holdfast_member_fact{fact="exploited holes"} > 0',
+        "{{ $labels.host }} has {{ $value }} holes that attackers are known to use",
+        _PATCH,
+        urgent=True,
+    ),
+    Alert(
+        "RemoteHoleOpen",
+        'holdfast_member_fact{fact="remote holes"} > 0',
+        "{{ $labels.host }} has {{ $value }} holes that can be reached over the network",
+        _PATCH,
+        for_s=86400,
     ),
     Alert(
         "DiskFillsNow",

@@ -6,12 +6,15 @@ import os
 import select
 import sys
 import syslog
+from pathlib import Path
 
 from holdfast.runner.onhost.basics import LOCK, Data, say
 from holdfast.runner.onhost.files import locking
 from holdfast.runner.onhost.task import at_work
 
 SILENCE_S = 30.0
+# There while this host is being patched, which goes on without an operator.
+PATCHING = Path("/run/holdfast-patch/turn")
 
 
 def answer(request: Data) -> Data:
@@ -25,6 +28,8 @@ def answer(request: Data) -> Data:
         except BlockingIOError:
             file.seek(0)
             return {"held": False, "by": file.read()}
+        if PATCHING.exists() and not request["owner"]["command"].startswith("patch"):
+            return {"held": False, "by": json.dumps({"patching": True})}
         left = at_work()
         if left and left["command"] != request["owner"]["command"]:
             return {"held": False, "by": json.dumps(left)}

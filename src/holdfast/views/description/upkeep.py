@@ -19,7 +19,10 @@ def calendar(design: Design) -> Iterator[tuple[str, str, str]]:
                 yield "every week", "a backup is restored beside the database, and read", BY_ITSELF
     yield "every two months", "new certificates", BY_ITSELF
     yield "every week", "look whether all is well: holdfast status, or the page of holdfast console", YOU
-    yield "every month", "security updates, one server after the other: apt upgrade, then holdfast apply", YOU
+    if spec.patch_every:
+        yield f"{spec.patch_every} UTC", "security updates, one server after the other", BY_ITSELF
+    else:
+        yield "every week", "security updates, one server after the other: holdfast patch", YOU
     yield "every three months", "break it on purpose, in a lab or at a quiet hour: holdfast prove", YOU
     if spec.of_kind("database"):
         yield "every year", "compare disks and visitors with what was planned", YOU

@@ -35,7 +35,7 @@
    "rules": [
     {
      "alert": "HostDown",
-     "expr": "up{job=\"host\"} == 0",
+     "expr": "up{job=\"host\"} == 0 unless on (host) (last_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 1 and min_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 0)",
      "for": "5s",
      "labels": {
       "severity": "critical",
@@ -66,7 +66,7 @@
    "rules": [
     {
      "alert": "EngineNotWell",
-     "expr": "holdfast_member_state{vital=\"true\"} > 1",
+     "expr": "holdfast_member_state{vital=\"true\"} > 1 unless on (host) (last_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 1 and min_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 0)",
      "for": "75s",
      "labels": {
       "severity": "critical",
@@ -92,7 +92,7 @@
     },
     {
      "alert": "MemberWarns",
-     "expr": "max by (host, member) (holdfast_member_warning{warning!~\"the disk of .*|SSH takes .*\"}) == 1",
+     "expr": "max by (host, member) (holdfast_member_warning{warning!~\"the disk of .*|SSH takes .*|open .*\"}) == 1",
      "for": "900s",
      "labels": {
       "severity": "warning",
@@ -127,6 +127,45 @@
      "annotations": {
       "what": "{{ $value }} services of {{ $labels.host }} have run an older version than is installed for a week",
       "remedy": "holdfast apply restarts them, one member at a time"
+     }
+    },
+    {
+     "alert": "SecurityUpdatesOverdue",
+     "expr": "holdfast_member_fact{fact=\"days unpatched\"} > 7",
+     "for": "60s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "security updates have been open on {{ $labels.host }} for {{ $value }} days",
+      "remedy": "holdfast patch; holdfast status names the packages"
+     }
+    },
+    {
+     "alert": "ExploitedHoleOpen",
+     "expr": "holdfast_member_fact{fact=\"exploited holes\"} > 0",
+     "for": "60s",
+     "labels": {
+      "severity": "critical",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.host }} has {{ $value }} holes that attackers are known to use",
+      "remedy": "holdfast patch; holdfast status names the packages"
+     }
+    },
+    {
+     "alert": "RemoteHoleOpen",
+     "expr": "holdfast_member_fact{fact=\"remote holes\"} > 0",
+     "for": "86400s",
+     "labels": {
+      "severity": "warning",
+      "follows": "false"
+     },
+     "annotations": {
+      "what": "{{ $labels.host }} has {{ $value }} holes that can be reached over the network",
+      "remedy": "holdfast patch; holdfast status names the packages"
      }
     },
     {

@@ -1,0 +1,138 @@
+"""The verb that installs updates."""
+
+import asyncio
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Annotated, Any
+
+import typer
+from pydantic import TypeAdapter, ValidationError
+
+from holdfast.audit.exposure import tell_exposure
+from holdfast.audit.lists import Lists, newest_lists
+from holdfast.cli.changes import perform
+from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, cluster_of, open_design
+from holdfast.cli.terminal import YesOption, say, show
+from holdfast.model.errors import UsageError
+from holdfast.model.event import Event
+from holdfast.model.updates import TIMEOUT_S, Order, Pending
+from holdfast.runner import patching
+from holdfast.runner.agent import AskError
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.fleet import connect_all, each_host, observe
+from holdfast.runner.operation import Operation, Patch
+from holdfast.runner.plan import redacted
+from holdfast.runner.site import RunError, UnreachableError
+from holdfast.views.tables import step_lines
+from holdfast.views.words import clean, counted, listed
+from holdfast.wire.base import Wire
+
+_PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
+_TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may be silent."
+_ALL_HOSTS = (
+    "nothing was changed: patching takes a host away, so all must be there. If one is rebooting, try again soon"
+)
+
+
+def patch(
+    packages: Annotated[
+        list[str] | None, typer.Argument(help="Update only these packages.", show_default=False)
+    ] = None,
+    everything: Annotated[
+        bool, typer.Option("--all", help="Install all updates, not only those for security.")
+    ] = False,
+    rollback: Annotated[
+        bool, typer.Option("--rollback", help="Go back to the versions before the last run.")
+    ] = False,
+    check: Annotated[bool, typer.Option("--check", help="Show what would be done, and install nothing.")] = False,
+    lists: ListsOption = None,
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help=_TIMEOUT_HELP)] = TIMEOUT_S,
+) -> None:
+    """Install security updates, one host after the other.
+
+    Each host hands over its roles, installs, and restarts its services or reboots. The next one begins when the
+    cluster is healthy again. A host that does not come back healthy stops the run.
+    """
+    names = tuple(packages or ())
+    if sum((bool(names), everything, rollback)) > 1:
+        raise UsageError("choose one: names of packages, --all or --rollback")
+    if wrong := [name for name in names if not _PACKAGE.fullmatch(name)]:
+        raise UsageError(f"{wrong[0]!r} is not the name of a Debian package, such as openssl")
+    cluster = cluster_of(file, open_design(file))
+    known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
+    for name, why in known.why.items():
+        since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""
+        say(f"which holes are exploited or remote is unknown{since} ({why})")
+    order = Order(datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s)
+    steps = asyncio.run(_plan(cluster, order, names, everything, known))
+    for step in steps:
+        show(step_lines(step))
+    if not steps:
+        say("there is nothing to roll back" if rollback else "there is nothing to patch")
+    elif not check:
+        words = ("--rollback",) if rollback else ("--all",) if everything else names
+        perform(cluster, Operation(" ".join(("patch", *words)), steps), yes)
+        say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
+
+
+async def _plan(
+    cluster: Cluster, order: Order, names: tuple[str, ...], everything: bool, lists: Lists
+) -> tuple[Patch, ...]:
+    """Ask every host what it would do. Raises UnreachableError, RunError, UsageError."""
+
+    async def ask(host: str, wire: Wire) -> Pending:
+        try:
+            holes = await tell_exposure(wire, lists)
+            answer = await patching.ask(wire, "pending", {"names": names, "all": everything, "back": order.back})
+            found = TypeAdapter(Pending).validate_json(answer)
+        except ValidationError as error:
+            raise AskError("its answer cannot be read; holdfast apply brings it up to date") from error
+        _warn(host, found, holes)
+        return found
+
+    await _let_finish(cluster, order.back)
+    say("asking the hosts about their packages")
+    fleet = await connect_all(cluster.design, cluster.connect)
+    try:
+        if fleet.unreachable:
+            raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
+        pending, failures = await each_host(fleet, ask)
+        if failures:
+            raise RunError("\n".join([*(f"{host}: {why}" for host, why in failures.items()), "nothing was changed"]))
+        if unknown := [name for name in names if all(name in each.absent for each in pending.values())]:
+            raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
+        return patching.steps(cluster.design, pending, await observe(cluster.design, fleet), order)
+    finally:
+        await fleet.close()
+
+
+async def _let_finish(cluster: Cluster, back: bool) -> None:
+    """Follow the hosts that are at work already. Raises RunError when one fails, except on the way ``back``."""
+    hidden = cluster.vault.hidden()
+
+    def tell(event: Event) -> None:
+        cluster.tell(replace(event, text=redacted(event.text, hidden)))
+
+    # Without the lock: scheduled turns would wait for it.
+    fleet = await connect_all(cluster.design, cluster.connect)
+    try:
+        hosts = await patching.at_work(fleet)
+        if hosts:
+            say(f"patching is under way on {', '.join(hosts)}: following it first")
+        failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
+    finally:
+        await fleet.close()
+    if any(failures) and not back:
+        raise RunError(redacted("\n".join(filter(None, failures)), hidden))
+
+
+def _warn(host: str, pending: Pending, holes: Mapping[str, Any]) -> None:
+    for kind, words in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
+        if sources := [f"{source} ({listed(each[kind], limit=3)})" for source, each in holes.items() if each[kind]]:
+            say(clean(f"{host}: {words}: {', '.join(sources)}"))
+    if pending.held:
+        say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held)}"))

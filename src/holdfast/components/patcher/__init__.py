@@ -1,0 +1,17 @@
+"""Updates of packages, one host at a time: the same program for `holdfast patch` and for the schedule."""
+
+from holdfast.components.patcher.build import build, check, declare, look_after, place
+from holdfast.components.patcher.watch import probes
+from holdfast.model.contract import Component, Monitoring, Rules
+
+component = Component(
+    name="patcher",
+    purpose="installs updates, one host at a time",
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+    vital=False,
+    rules=Rules(check=check),
+    monitoring=Monitoring(look_after=look_after),
+)

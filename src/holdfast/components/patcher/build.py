@@ -1,0 +1,106 @@
+"""The program that patches a host, what it must know, and the units that start it."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import asdict
+from typing import Any
+
+from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
+from holdfast.model.parts import Directory, Effect, File, Link, Package, Part, Unit, literal, value
+from holdfast.model.programs import PROBES, dcs_client, launcher, package, probing, shared
+from holdfast.model.spec import Host, Layer, Problem, Spec
+from holdfast.model.templates import render
+from holdfast.model.terms import DcsTerms
+from holdfast.model.updates import PROGRAM
+
+PORT = 7907
+PURPOSE = "patch"
+SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
+SERVICE = "holdfast-patch.service"
+MODULES = ("__init__", "__main__", "apt", "gate", "host", "lock", "peers", "pending", "restarts", "turn")
+
+
+def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
+    """Every host."""
+    return tuple(host.name for host in spec.hosts)
+
+
+def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Hosts ask each other how they are. Only those that run the dcs speak to it, for all others."""
+    needs = (Need("dcs", first=False, flow=False),) if spec.patch_every else ()
+    return Declaration(needs=needs, peers=(Peer(PORT, "whether a host may be patched"),), identities=(PURPOSE,))
+
+
+def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
+    """Refuse a schedule in a cluster that has no dcs for its lock."""
+    if not spec.patch_every or any(each.kind == "dcs" or each.options.needs_dcs for each in spec.layers.values()):
+        return ()
+    hosts = ", ".join(host.name for host in spec.hosts[: 3 if spec.hosts[2:] else 1])
+    message = "hosts that patch themselves take turns by a lock in the dcs, and this cluster has none"
+    return (Problem(("patch", "every"), message, f"add under layers: dcs: {{hosts: [{hosts}]}}"),)
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host. Nothing of them runs between two patches but for a look at the updates."""
+    keeps_lock = any(each.host == context.host for each in context.bound(DcsTerms))
+    return (
+        Package("python3"),
+        Directory(STATE, mode=0o700),
+        *package(__package__, "patch_tool", MODULES),
+        launcher("patch", "patch_tool "),
+        *dcs_client(),
+        shared("holdfast.model.updates"),
+        *_certificates(context.host.name, PURPOSE),
+        *(_certificates(context.host.name, "dcs") if keeps_lock else ()),
+        *_units(context),
+    )
+
+
+def _certificates(host: str, purpose: str) -> Iterator[Part]:
+    yield File(f"{SETTINGS}/{purpose}/ca.crt", value(f"pki/ca/{purpose}.crt"))
+    yield File(f"{SETTINGS}/{purpose}/host.crt", value(f"pki/{purpose}/{host}.crt"))
+    yield File(f"{SETTINGS}/{purpose}/host.key", value(f"pki/{purpose}/{host}.key"), mode=0o600, sensitive=True)
+
+
+def _units(context: Context) -> Iterator[Part]:
+    every = context.spec.patch_every
+    words = {"program": PROGRAM, "state": STATE, "address": context.host.address, "port": PORT, "every": every}
+    for name in ("patch.service", "patch@.service", "patch-peers@.service"):
+        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", **words))
+    # Enabled, but no `Unit`: it runs only while there is an order.
+    yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
+    for name in ("patch-peers.socket", "patch-look.timer", *(("patch.timer",) if every else ())):
+        unit = f"holdfast-{name}"
+        yield File(f"{UNITS}/{unit}", render(__package__, f"{name}.j2", **words), unit=unit, effect=Effect.RESTART)
+        yield Unit(unit)
+
+
+def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
+    """Return what the program must know of its host: `service/host.py` says what each word means."""
+    dcs = context.bound(DcsTerms)
+    facts = {
+        "host": context.host.name,
+        "addresses": {host.name: host.address for host in context.peers},
+        "port": PORT,
+        "ssh_port": context.spec.ssh.port,
+        "probes": PROBES,
+        "dcs": {each.host.name: f"{each.host.address}:{each.offer.port}" for each in dcs},
+        "gateway": dcs[0].offer.terms.gateway if dcs else "",
+        "key": f"/holdfast-patch/{context.spec.name}",
+        "members": [_as_data(each) for each in neighbours if each.member != context.member],
+    }
+    return (*probing(neighbours), File(f"{SETTINGS}/facts.json", literal(json.dumps(facts, indent=1) + "\n")))
+
+
+def _as_data(neighbour: Neighbour) -> dict[str, Any]:
+    task, drain = neighbour.handover, neighbour.drain_host
+    found = {
+        "name": neighbour.member.component,
+        "vital": neighbour.vital,
+        "services": neighbour.services,
+        "roles": neighbour.roles,
+        "standby_roles": neighbour.standby_roles,
+        "handover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
+        "drain": drain and asdict(drain),
+    }
+    return {key: each for key, each in found.items() if each}

@@ -1,0 +1,61 @@
+"""What the answers of its probes mean."""
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from holdfast.model.watch import Output, Reading, State
+
+DAY_S = 86400
+# The timer fetches apt's lists four times a day.
+STALE_DAYS = 2
+_NAMED = 3
+_KINDS = {"exploited": "known to be exploited", "remote": "reachable over the network"}
+
+
+def read_patching(output: Output) -> Reading:
+    """Read the time, and then a line ``NAME.json:CONTENT`` for each file that is there."""
+    if output.exit_code:
+        why = f"which updates are open is unknown: {output.stderr.strip() or 'no answer'}"
+        return Reading(State.UNKNOWN, reason=why, remedy="holdfast apply")
+    clock, *lines = output.stdout.splitlines()
+    files = {name: json.loads(text) for name, _, text in (line.partition(".json:") for line in lines)}
+    found, result, phase = files.get("open"), files.get("result", {}), files.get("turn", {}).get("phase", "done")
+    now_s = int(clock)
+    figures = {"being patched": int(phase not in ("done", "failed"))} | (_figures(found, now_s) if found else {})
+    facts = {name: str(figure) for name, figure in figures.items()}
+    failure = result.get("failure", "").partition("\n")[0]
+    if phase == "failed":
+        why = f"patching has stopped here: {failure or 'it is being tried again'}"
+        return Reading(State.DEGRADED, reason=why, facts=facts, remedy=result.get("remedy", ""))
+    if phase != "done":
+        return Reading(State.OK, facts=facts, warning=f"this host is being patched ({phase})")
+    missed = [f"the scheduled patch did not happen: {failure}"] if failure and result["scheduled"] else []
+    warning = "; ".join([*missed, *(_warnings(found, now_s) if found else ())])
+    return Reading(State.OK, "", "" if found else "it has not looked for updates yet", facts, warning)
+
+
+def _figures(found: Mapping[str, Any], now_s: int) -> dict[str, int]:
+    holes = {f"{kind} holes": sum(len(each[kind]) for each in found["holes"].values()) for kind in _KINDS}
+    return {"security updates": len(found["since_s"]), "days unpatched": _days_open(found, now_s)} | holes
+
+
+def _days_open(found: Mapping[str, Any], now_s: int) -> int:
+    return max(0, int(now_s - min(found["since_s"].values(), default=now_s)) // DAY_S)
+
+
+def _warnings(found: Mapping[str, Any], now_s: int) -> Iterator[str]:
+    if (days := int(now_s - found["fetched_s"]) // DAY_S) >= STALE_DAYS:
+        yield f"which updates there are has been unknown for {days} days: holdfast patch --check says why"
+    if found["since_s"]:
+        days = _days_open(found, now_s)
+        age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
+        yield f"open for {age}: security updates of {_some(sorted(found['since_s']))} (holdfast patch installs them)"
+    for kind, words in _KINDS.items():
+        if holes := {source: each for source, each in found["holes"].items() if each[kind]}:
+            names = [f"{name} in {source}" for source, each in holes.items() for name in each[kind]]
+            yield f"open and {words}, as of {min(each['as_of'] for each in holes.values())}: {_some(names)}"
+
+
+def _some(names: list[str]) -> str:
+    return ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if names[_NAMED:] else "")

@@ -1,0 +1,42 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""The lock in the dcs by which hosts take turns on a schedule: a key with the name of its holder.
+
+It has no lease, or the next host would begin while the holder hangs in its firmware. Hosts of the dcs take and
+release it for all others: whoever can write to the dcs can take over the databases.
+"""
+
+from holdfast.model.dcs import Gateway, credentials, decoded, encoded
+
+from .host import SETTINGS, Data, Facts
+
+
+def take(facts: Facts, host: str) -> str:
+    """Take the lock for a host if it is free; return who holds it now. Raises DcsError."""
+    key = {"key": encoded(facts.key)}
+    answer = _transaction(
+        facts,
+        compare=[key | {"target": "CREATE", "create_revision": "0"}],
+        success=[{"request_put": key | {"value": encoded(host)}}],
+        failure=[{"request_range": key}],
+    )
+    if answer.get("succeeded"):
+        return host
+    holder = decoded(answer["responses"][0]["response_range"]["kvs"][0]["value"])
+    if holder in facts.addresses:
+        return holder
+    # It has left the cluster.
+    release(facts, holder)
+    return take(facts, host)
+
+
+def release(facts: Facts, host: str) -> None:
+    """Release the lock if a host holds it. Raises DcsError."""
+    key = {"key": encoded(facts.key)}
+    _transaction(
+        facts, compare=[key | {"target": "VALUE", "value": encoded(host)}], success=[{"request_delete_range": key}]
+    )
+
+
+def _transaction(facts: Facts, **body: list[Data]) -> Data:
+    gateway = Gateway([facts.dcs[facts.host]], facts.gateway, lambda: credentials(f"{SETTINGS}/dcs"), timeout_s=5.0)
+    return gateway.post("/kv/txn", body)

@@ -1,0 +1,251 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""One host's turn: prepare, leave, install, restart or reboot, return.
+
+Each phase is written down before it begins and is safe to repeat, so the turn goes on after a reboot or a power cut.
+"""
+
+import math
+import signal
+import socket
+import time
+import traceback
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
+
+from holdfast.model.updates import Order, Phase, Turn, Update
+
+from . import apt, gate, peers, restarts
+from .gate import View
+from .host import CLAIM, Facts, Failed, forget, load, run, save, say
+from .pending import note_open, pending
+
+PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
+# A service that starts and then crashes is healthy for a moment.
+STEADY_S = 5.0
+# No scheduled turn begins later than this: the quiet hours are over.
+WINDOW_S = 4 * 3600.0
+# systemd ends a service that does not stop in its own time; workers may have hours.
+STOP_S = 86400.0
+TOUCHED = "holdfast patch --rollback brings the former versions back; holdfast patch tries again"
+UNTOUCHED = "No update was installed on this host"
+
+
+def work(facts: Facts, order: Order) -> None:
+    """Carry out an order, and write down how it ended."""
+    failure = ""
+    try:
+        _carry_out(facts, order)
+    except Exception as error:
+        # Whatever went wrong, the host must not stay out of use.
+        traceback.print_exc()
+        failure = str(error) if isinstance(error, Failed) else repr(error)
+    turn = Turn.of(load("turn"))
+    if turn.unfinished:
+        # The lock stays, so no other host gets the update. What still works here counts for the quorums again.
+        _enter(turn, Phase.FAILED)
+        with suppress(Failed):
+            _resume(facts)
+    CLAIM.unlink(missing_ok=True)
+    if facts.dcs and not turn.unfinished:
+        _unlock(facts, order)
+    with suppress(Failed):
+        note_open()
+    remedy = TOUCHED if turn.unfinished else UNTOUCHED
+    save("result", {"failure": failure, "remedy": remedy, "scheduled": order.scheduled})
+    forget("order")
+
+
+def _carry_out(facts: Facts, order: Order) -> None:
+    turn = Turn.of(load("turn"))
+    if turn.phase in (Phase.DONE, Phase.FAILED):
+        turn = _begin(facts, order, turn)
+    if not turn.unfinished:
+        say("nothing to do")
+        return
+    CLAIM.touch()
+    if turn.phase is Phase.INSTALLING:
+        _leave(facts, order)
+        if turn.updates:
+            say(f"{'rolling back' if turn.back else 'installing'} {', '.join(each.name for each in turn.updates)}")
+            apt.install(turn.updates, turn.back, order.timeout_s)
+        turn = _enter(turn, Phase.RESTARTING)
+    if turn.phase is Phase.RESTARTING:
+        # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
+        _leave(facts, order)
+        turn = _restart(facts, turn)
+    _return(facts, order, turn)
+    apt.keep_only(turn.updates)
+    _enter(turn, Phase.DONE)
+    say("healthy again")
+
+
+def _enter(turn: Turn, phase: Phase) -> Turn:
+    entered = replace(turn, phase=phase)
+    save("turn", asdict(entered))
+    return entered
+
+
+def _begin(facts: Facts, order: Order, last: Turn) -> Turn:
+    """Do all that interrupts nobody, and return the new turn; the last one when there is nothing to do."""
+    earlier = last.updates if order.back or last.unfinished else ()
+    fresh = () if order.back else pending().updates if order.scheduled else apt.resolve(order.pinned)
+    if not (earlier or fresh or last.unfinished or restarts.outdated() or restarts.reboot_reason()):
+        return last
+    updates = merged(earlier, fresh)
+    if not order.back:
+        apt.prepare(updates)
+    if order.scheduled:
+        _lock(facts)
+    # Claim first, then look: of two hosts that begin at once, at least one sees the other.
+    CLAIM.touch()
+    if order.back or last.unfinished:
+        view = _wait(facts, order.timeout_s, gate.against_leaving)
+    else:
+        view = _wait(facts, order.timeout_s, lambda now: gate.against_beginning(now, order.scheduled))
+    if order.scheduled and (again := view.rejected & {each.pinned for each in updates}):
+        raise Failed(f"{', '.join(sorted(again))} was rolled back, so only holdfast patch installs it again")
+    base = last if order.back or last.unfinished else Turn(order.run, time.time())
+    standbys = last.standbys if last.unfinished else dict(view.standbys)
+    turn = replace(base, updates=updates, back=order.back, excused=gate.excused(view, last), standbys=standbys)
+    return _enter(turn, Phase.INSTALLING)
+
+
+def merged(earlier: Iterable[Update], fresh: Iterable[Update]) -> tuple[Update, ...]:
+    """Return the updates of a failed turn and of its next try as one: the way back leads to before both."""
+    found = {each.name: each for each in earlier}
+    return tuple((found | {each.name: replace(each, old=found.get(each.name, each).old) for each in fresh}).values())
+
+
+def _lock(facts: Facts) -> None:
+    """Wait for the lock. Raises Failed when its holder has failed, or the window is over."""
+    told = ""
+    while time.time() < load("order")["given_s"] + WINDOW_S:
+        try:
+            holder = peers.ask_dcs(facts, "lock")["holder"]
+            if holder == facts.host:
+                return
+            why, stopped = f"{holder} has the lock", peers.ask(facts, holder, "progress")["failed"]
+        except Failed as error:
+            why, stopped = str(error), False
+        if stopped:
+            raise Failed(f"patching has stopped at {holder}")
+        if why != told:
+            say(f"waiting: {why}")
+            told = why
+        time.sleep(LOCK_PAUSE_S)
+    raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {told or 'the host was off'}")
+
+
+def _unlock(facts: Facts, order: Order) -> None:
+    """Release the lock if this host has it. When the dcs stays away, the next order does it."""
+    end_s = time.monotonic() + order.timeout_s
+    while time.monotonic() < end_s:
+        with suppress(Failed):
+            peers.ask_dcs(facts, "unlock")
+            return
+        time.sleep(LOCK_PAUSE_S)
+
+
+def _leave(facts: Facts, order: Order) -> None:
+    """Move roles and customers to the other hosts."""
+    begun_s = time.monotonic()
+    view = _wait(facts, math.inf, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
+    if gate.against_leaving(view):
+        view = _wait(facts, order.timeout_s, gate.against_leaving)
+    leading = {each.component for each in view.members if each.host == facts.host and each.leads}
+    for member in facts.members:
+        if member.handover and member.name in leading:
+            say(member.handover["what"])
+            run(*member.handover["argv"], timeout_s=member.handover["timeout_s"])
+            # Also keeps two interruptions from adding up to one long one.
+            _wait(
+                facts,
+                order.timeout_s,
+                lambda now: gate.against_leaving(now) + gate.missing_standbys(now, view.standbys),
+            )
+    for drain in (member.drain for member in facts.members if member.drain):
+        run(*drain["out"])
+        time.sleep(drain["settle_s"])
+
+
+def _restart(facts: Facts, turn: Turn) -> Turn:
+    """End all that may run old code. Does not return when that takes a reboot.
+
+    All members stop, not only those with a replaced library: scripts and unit files leave no such trace, and an
+    update that keeps a service from starting must show now, at the first host.
+    """
+    say("stopping the cluster's services on this host")
+    run("systemctl", "daemon-reload")
+    for name in reversed(facts.services):
+        run("systemctl", "stop", "--", name, timeout_s=STOP_S, check=False)
+    why = "the update took a reboot, too" if turn.back and turn.rebooted else ""
+    why = why or restarts.reboot_reason() or restarts.restart_outdated()
+    turn = _enter(replace(turn, rebooted=turn.rebooted or bool(why)), Phase.RETURNING)
+    if why:
+        say(f"rebooting: {why}")
+        run("systemctl", "reboot", "--check-inhibitors=no")
+        signal.pause()
+    return turn
+
+
+def _resume(facts: Facts) -> None:
+    """Start all members as a boot does, and end the drains; the gate tells what did not work."""
+    if facts.services:
+        run("systemctl", "reset-failed", "--", *facts.services, check=False)
+        run("systemctl", "start", "--no-block", "--", *facts.services, check=False)
+    for member in facts.members:
+        if member.drain:
+            run(*member.drain["back"], check=False)
+
+
+def _return(facts: Facts, order: Order, turn: Turn) -> None:
+    """Put the host back into use, and wait until it counts again. Raises Failed with the last journal lines."""
+
+    def objections(view: View) -> list[str]:
+        wanted = [
+            name
+            for each in facts.members
+            if f"{each.name}@{facts.host}" not in turn.excused
+            for name in each.services
+        ]
+        return [*(f"{name} does not run" for name in _idle(wanted)), *_sshd(facts), *gate.against_ending(view, turn)]
+
+    say("starting the cluster's services")
+    _resume(facts)
+    try:
+        _wait(facts, order.timeout_s, objections)
+        time.sleep(STEADY_S)
+        _wait(facts, order.timeout_s, objections)
+    except Failed as error:
+        units = [f"--unit={name}" for name in _idle(facts.services)]
+        journal = run("journalctl", "--no-pager", "--lines=12", *units, check=False) if units else ""
+        raise Failed(f"{error}\n{journal}".strip()) from error
+
+
+def _idle(services: Sequence[str]) -> list[str]:
+    states = run("systemctl", "is-active", "--", *services, check=False).split()
+    return [name for name, state in zip(services, states, strict=True) if state != "active"]
+
+
+def _sshd(facts: Facts) -> list[str]:
+    """An update that locks operators out must not reach a second host."""
+    with suppress(OSError), socket.create_connection((facts.addresses[facts.host], facts.ssh_port), 10):
+        return []
+    return ["sshd does not answer"]
+
+
+def _wait(facts: Facts, limit_s: float, objections: Callable[[View], list[str]]) -> View:
+    """Return the first view without objections. Raises Failed. Time stands still while a member is copied."""
+    begun_s, told = time.monotonic(), ""
+    while found := objections(view := peers.view(facts)):
+        if any(each.lasting for each in view.members):
+            begun_s = time.monotonic()
+        elapsed_s = time.monotonic() - begun_s
+        if elapsed_s > limit_s:
+            raise Failed(f"not healthy within {limit_s:g} s: {'; '.join(found)}")
+        if found[0] != told:
+            told = found[0]
+            say(f"waiting: {told}" + (f"  {elapsed_s:.0f} s / {limit_s:g} s" if limit_s < math.inf else ""))
+        time.sleep(PAUSE_S)
+    return view

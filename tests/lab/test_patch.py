@@ -1,0 +1,197 @@
+"""Patching among customers: reboots, an operator who is cut off, bad updates, and servers that do it themselves."""
+
+import json
+import threading
+import time
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from holdfast.audit.lists import EXPLOITED, HOLES
+from holdfast.drills.history import Kind, of_kind
+from holdfast.lab.processes import running
+from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
+from lab.customers import Customers
+from lab.figures import Measured
+from lab.updates import KERNEL, after_install, having, publish
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+RUN_S, GAP_S = 1200.0, 3.0
+STATE = "/var/lib/holdfast/patch"
+TRACKER = b"VERSION 1\nCVE-2026-1,,made up for this test\n\nopenssl,0,SHRF,99,\n\nopenssl,openssl\n"
+# The clock's service has it loaded, and nothing that needs a reboot.
+LIBRARY = "libnettle8t64"
+BAD = {
+    "conflict": ("sed -i '1a Conflicts: valkey-sentinel' DEBIAN/control", "would remove valkey-sentinel"),
+    "script": (after_install("exit 1"), "the installation failed"),
+    "hang": (after_install("sleep 120"), "silent for 60 s"),
+    "unit": (
+        "sed -i '/^.Service./a RootDirectory=/nowhere' usr/lib/systemd/system/valkey-server.service",
+        "valkey-server.service does not run",
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    """A cluster of its own: its packages do not stay Debian's."""
+    spec = spec_of("patch", "10.84.0")
+    if KEPT_LAB:
+        made = a_shop(Path(KEPT_LAB) / "patch", spec)
+        made.mend()
+        yield set_up(made)
+        return
+    with lab_cluster(tmp_path_factory.mktemp("patch"), spec) as made:
+        with firmware(set_up(made)):
+            # What Debian has published since the image was made.
+            patch(made, "--all")
+        yield made
+
+
+def set_up(shop: LabCluster) -> LabCluster:
+    shop.holdfast("apply", "-y", timeout_s=RUN_S)
+    (shop.folder / HOLES).write_bytes(zlib.compress(TRACKER))
+    (shop.folder / EXPLOITED).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
+    return shop
+
+
+def patch(shop: LabCluster, *words: str, expect: int = 0) -> str:
+    done = shop.holdfast("patch", "-y", "--lists", str(shop.folder), *words, expect=expect, timeout_s=RUN_S)
+    print(done.stdout, done.stderr)
+    return done.stdout + done.stderr
+
+
+def suffix() -> str:
+    return f"+lab{time.time():.0f}"
+
+
+def record(shop: LabCluster, host: str, name: str) -> dict[str, object]:
+    return dict(json.loads(shop.inside(host, "cat", f"{STATE}/{name}.json", check=False) or "{}"))
+
+
+def warnings(shop: LabCluster) -> list[str]:
+    return [each["warning"] for each in shop.status()["members"] if each["component"] == "patcher"]
+
+
+def until(condition: Callable[[], object]) -> None:
+    end_s = time.monotonic() + RUN_S
+    while not condition():
+        assert time.monotonic() < end_s
+        time.sleep(1)
+
+
+@contextmanager
+def firmware(shop: LabCluster) -> Iterator[list[str]]:
+    """A lab machine stays off when it reboots: switch it on again. Yields the hosts that did."""
+    over, hosts, booted = threading.Event(), set(shop.hosts), list[str]()
+
+    def watch() -> None:
+        while not over.wait(3):
+            for host in hosts - running(shop.lab.plan.name).keys():
+                booted.append(host)
+                shop.lab.power_on(host)
+
+    thread = threading.Thread(target=watch)
+    thread.start()
+    try:
+        yield booted
+    finally:
+        over.set()
+        thread.join()
+
+
+@contextmanager
+def unharmed(shop: LabCluster, measured: Measured) -> Iterator[Customers]:
+    """Customers order meanwhile: every order succeeds and is kept."""
+    shop.ready()
+    with shop.customers(reads_per_s=3, writes_per_s=4) as customers:
+        customers.shop_calmly()
+        yield customers
+    measured("orders, none lost", customers.assert_nothing_lost())
+    measured("tries without a good answer", customers.failures())
+    measured("pauses of orders over 1 s", str([round(each, 1) for each in customers.write_pauses_s(1.0)]))
+    assert not [each for each in of_kind(customers.history, Kind.WRITE) if not each.ok]
+    with measured.in_time():
+        customers.assert_gaps(GAP_S, GAP_S)
+
+
+def test_every_host_reboots_though_the_operator_is_cut_off(shop: LabCluster, measured: Measured) -> None:
+    new = suffix()
+    publish(shop, "libssl3t64", new, f"{KERNEL}; {after_install('sleep 20')}")
+    assert "known to be exploited: openssl (CVE-2026-1)" in patch(shop, "--check")
+    assert all("security updates of libssl3t64" in each and "exploited" in each for each in warnings(shop))
+    with firmware(shop) as booted, unharmed(shop, measured):
+        with shop.running("patch", "-y", "--lists", str(shop.folder)) as operator:
+            until(lambda: having(shop, "libssl3t64", new) or operator.poll() is not None)
+        assert "is being patched" in shop.holdfast("restart", "-y", expect=75).stderr
+        until(lambda: booted and "host unreachable" not in str(shop.status()))
+        patch(shop)
+        assert sorted(booted) == having(shop, "libssl3t64", new) == shop.hosts
+        assert not any("security updates" in each for each in warnings(shop))
+    assert "nothing to patch" in patch(shop)
+    shop.holdfast("plan", "--exit-code")
+
+
+def test_servers_patch_themselves_and_one_command_goes_back(shop: LabCluster, measured: Measured) -> None:
+    new = suffix()
+    publish(shop, LIBRARY, new)
+    shop.file.write_text(f'{shop.spec}patch: {{every: "{datetime.now(UTC) + timedelta(minutes=2.5):%a %H:%M}"}}\n')
+    shop.holdfast("apply", "-y")
+    hosts = shop.hosts
+
+    def over() -> bool:
+        assert sum(record(shop, host, "turn").get("phase", "done") != "done" for host in hosts) <= 1
+        return all(record(shop, host, "result").get("scheduled") for host in hosts)
+
+    with unharmed(shop, measured):
+        until(over)
+        logs = [shop.inside(host, "cat", f"{STATE}/log") for host in hosts]
+        assert having(shop, LIBRARY, new) == hosts, logs
+        assert sum("has the lock" in each for each in logs) == 2
+        assert all("restarting chrony.service" in each for each in logs)
+        assert "rolled back 3 hosts" in patch(shop, "--rollback")
+        assert not having(shop, LIBRARY, new)
+        assert LIBRARY in shop.inside("a", "apt-mark", "showauto")
+        shop.inside("a", "systemctl", "start", "holdfast-patch@schedule.service")
+        until(lambda: record(shop, "a", "result"))
+        assert "was rolled back" in warnings(shop)[0]
+    assert "nothing to roll back" in patch(shop, "--rollback")
+
+
+@pytest.mark.parametrize("kind", BAD)
+def test_a_bad_update_stops_at_the_first_host(shop: LabCluster, measured: Measured, kind: str) -> None:
+    new, (change, reason) = suffix(), BAD[kind]
+    publish(shop, "valkey-server", new, change)
+    with unharmed(shop, measured):
+        assert reason in patch(shop, "valkey-server", "--timeout", "60", expect=1)
+        touched = having(shop, "valkey-server", new)
+        assert len(touched) == (0 if kind == "conflict" else 1)
+        if touched:
+            assert "patching has stopped here" in str(shop.status())
+            assert "rolled back 1 host" in patch(shop, "--rollback")
+            assert not shop.inside(touched[0], "dpkg", "--audit")
+        assert not having(shop, "valkey-server", new)
+        shop.ready()
+
+
+def test_a_host_that_loses_power_while_it_installs_goes_on_by_itself(shop: LabCluster) -> None:
+    """Its former version is in no archive any more, as after two security updates in a row."""
+    former = suffix()
+    publish(shop, "socat", former, hosts="b")
+    shop.inside("b", "dpkg", "--install", "/srv/updates/socat.deb")
+    publish(shop, "socat", f"{former}.1", after_install("test -e /srv/cut || { touch /srv/cut; sleep 120; }"), "b")
+    with shop.running("patch", "socat", "-y", "--lists", str(shop.folder)) as operator:
+        until(lambda: "cut" in shop.inside("b", "ls", "/srv") or operator.poll() is not None)
+        shop.power("off", "b")
+        shop.power("on", "b")
+        assert "patched 1 host" in operator.communicate(timeout=RUN_S)[1]
+    shop.inside("b", "rm", "/srv/cut")
+    assert having(shop, "socat", f"{former}.1") == ["b"]
+    assert not shop.inside("b", "dpkg", "--audit")
+    patch(shop, "--rollback")
+    assert having(shop, "socat", former) == ["b"]

@@ -1,0 +1,40 @@
+"""Updates for a lab whose packages are the newest: Debian's own, packed anew and served as its security archive."""
+
+from collections.abc import Iterable
+
+from lab.cluster import LabCluster
+
+# Arguments: a package, what is added to its version, and commands that change it.
+PUBLISH = r"""
+mkdir -p /srv/updates /srv/originals && cd /srv/originals
+ls "$1"_*.deb || apt-get download "$1"
+rm -rf tree && dpkg-deb --raw-extract "$1"_*.deb tree
+(cd tree && sed -i "s/^Version: .*/&$2/" DEBIAN/control && sh -ec "$3")
+dpkg-deb -Znone --build tree "/srv/updates/$1.deb"
+cd /srv/updates
+for deb in *.deb; do
+    dpkg-deb --field "$deb"
+    printf 'Filename: ./%s\nSize: %s\nSHA256: %.64s\n\n' "$deb" "$(stat -c %s "$deb")" "$(sha256sum "$deb")"
+done > Packages
+printf 'Origin: Debian\nLabel: Debian-Security\nSuite: stable-security\nDate: %s\n' "$(date -Ru)" > Release
+printf 'SHA256:\n %.64s %s Packages\n' "$(sha256sum Packages)" "$(stat -c %s Packages)" >> Release
+echo 'deb [trusted=yes] copy:/srv/updates ./' > /etc/apt/sources.list.d/lab.list
+"""
+KERNEL = "mkdir -p boot; date > boot/vmlinuz-lab"
+
+
+def after_install(command: str) -> str:
+    """Return the change by which a package runs a command when it is set up."""
+    return f"printf '#!/bin/sh\\n{command}\\n' > DEBIAN/postinst; chmod 755 DEBIAN/postinst"
+
+
+def publish(cluster: LabCluster, package: str, suffix: str, change: str = "", hosts: Iterable[str] = ()) -> None:
+    """Offer a newer version of a package to some hosts or all, in the place of the last one."""
+    for host in hosts or cluster.hosts:
+        cluster.inside(host, "sh", "-ec", PUBLISH, "publish", package, suffix, change, timeout_s=300)
+
+
+def having(cluster: LabCluster, package: str, suffix: str) -> list[str]:
+    """Return the hosts on which such a version is unpacked."""
+    ask = ("dpkg-query", "-W", "-f", "${Version}", package)
+    return [host for host in cluster.hosts if cluster.inside(host, *ask).endswith(suffix)]

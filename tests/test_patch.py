@@ -1,0 +1,129 @@
+"""Patching: who goes when, what the gates refuse, what a rollback covers, and what status says."""
+
+import json
+from dataclasses import asdict, replace
+
+import pytest
+
+from holdfast.components.patcher.readings import DAY_S, read_patching
+from holdfast.components.patcher.service import gate
+from holdfast.components.patcher.service.gate import Seen, View
+from holdfast.components.patcher.service.pending import still_open
+from holdfast.components.patcher.service.turn import merged
+from holdfast.design.design import Design, make_design
+from holdfast.design.parse import parse
+from holdfast.model.errors import KnownError
+from holdfast.model.member import Member
+from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
+from holdfast.model.watch import Output, Reading, State
+from holdfast.runner.patching import steps, to_roll_back
+
+TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
+WELL = View("a", [Seen("sql", host, True, "ok", standby=host != "a") for host in "abc"])
+
+
+def design(layers: str = "database: {hosts: [a, b, c]}", every: str = "Sun 03:00") -> Design:
+    hosts = "{a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3, d: 10.5.0.4}"
+    text = f"name: shop\nhosts: {hosts}\nlayers: {{{layers}}}\npatch: {{every: '{every}'}}\n"
+    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+
+
+def down(*hosts: str) -> View:
+    return View("a", [replace(each, state="down") if each.host in hosts else each for each in WELL.members])
+
+
+def test_a_simulation_of_apt_is_read() -> None:
+    found = read_updates(
+        [
+            "Inst tzdata [1] (2 Debian:13.8/stable, Debian-Security:13/stable-security [all]) []",
+            "Inst linux-image-6 (6.1 Debian:13.8/stable [amd64])",
+            "Remv socat [1.8] [other:amd64 ]",
+            "Conf tzdata (2 Debian:13.8/stable [all])",
+        ]
+    )
+    assert [(each.old, each.new, each.security) for each in found] == [
+        ("1", "2", True),
+        ("", "6.1", False),
+        ("1.8", "", False),
+    ]
+    assert Turn.of(json.loads(json.dumps(asdict(Turn(updates=found))))).updates == found
+
+
+def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
+    made = design()
+    readings = dict.fromkeys(made.members, Reading(State.OK)) | {Member("postgres", "a"): Reading(State.OK, "leader")}
+    pending = {
+        "a": Pending((TLS,)),
+        "b": Pending((TLS,)),
+        "c": Pending(last=Turn("first", 1, Phase.FAILED)),
+        "d": Pending(),
+    }
+    found = steps(made, pending, readings, Order("second"))
+    assert [(each.host, bool(each.interrupts)) for each in found] == [("c", False), ("b", False), ("a", True)]
+    assert found[-1].order == Order("first", ("libssl3t64=2",))
+
+
+def test_a_schedule_gives_no_further_host_access_to_the_dcs() -> None:
+    assert design().contexts[Member("patcher", "d")].identities == ("patch",)
+
+
+@pytest.mark.parametrize(
+    ("layers", "every", "words"),
+    [("database: {}", "Sunday 3am", "such as Sun 03:00"), ("cache: {hosts: [a, b, c]}", "03:00", "dcs: {hosts")],
+)
+def test_a_schedule_that_cannot_work_is_refused(layers: str, every: str, words: str) -> None:
+    with pytest.raises(KnownError, match=words):
+        design(layers, every)
+
+
+def test_a_rollback_covers_the_latest_run_and_no_earlier_one() -> None:
+    turns = {
+        "old": Turn("last week", 1, updates=(ZONES,)),
+        "before the cut": Turn("today", 2, updates=(TLS,)),
+        "after the cut": Turn("again", 3, updates=(TLS,)),
+        "back already": Turn("again", 4, updates=(TLS,), back=True),
+        "never": Turn(),
+    }
+    assert to_roll_back({host: Pending(last=turn) for host, turn in turns.items()}) == [
+        "before the cut",
+        "after the cut",
+    ]
+
+
+def test_a_second_try_keeps_the_way_back_to_before_the_first() -> None:
+    assert merged([TLS], [Update(TLS.name, "2", "3"), ZONES]) == (Update(TLS.name, "1", "3"), ZONES)
+
+
+def test_a_turn_begins_only_in_a_healthy_cluster_where_nobody_else_works() -> None:
+    locked = replace(WELL, locked=["b"])
+    assert not gate.against_beginning(WELL, scheduled=True)
+    assert not gate.against_beginning(locked, scheduled=False)
+    others = (replace(WELL, silent=["b is silent"]), replace(WELL, patching=["b"]), replace(WELL, failed=["b"]))
+    assert all(gate.against_beginning(view, scheduled=True) for view in (locked, down("b"), *others))
+
+
+def test_a_broken_host_may_leave_but_not_one_that_stands_in_for_another() -> None:
+    assert not gate.against_leaving(down("a"))
+    assert not gate.against_leaving(down("a", "b"))
+    assert gate.against_leaving(down("b")) == ["sql@b: down"]
+
+
+def test_a_turn_ends_when_the_host_counts_again() -> None:
+    assert not gate.against_ending(WELL, Turn(standbys={"sql": 2}))
+    assert gate.against_ending(WELL, Turn(standbys={"sql": 3})) == ["sql has 2 of 3 standbys"]
+    rollback = Turn(excused=gate.excused(down("a", "b"), Turn()))
+    assert gate.against_ending(down("a", "b"), rollback) == ["sql@a: down"]
+
+
+def test_a_hole_of_the_kernel_is_open_until_the_reboot() -> None:
+    holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
+    assert list(still_open(holes, [{"source": "openssl", "source_version": "2"}], "6.12.1-amd64")) == ["linux"]
+
+
+def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
+    holes = {"openssl": {"exploited": ["CVE-1"], "remote": [], "as_of": "2026-12-01"}}
+    found = {"fetched_s": 6 * DAY_S, "since_s": {"libssl3t64": 0, "tzdata": DAY_S}, "holes": holes}
+    reading = read_patching(Output(0, f"{9 * DAY_S}\nopen.json:{json.dumps(found)}\n"))
+    assert (reading.state, reading.facts["days unpatched"], reading.facts["exploited holes"]) == (State.OK, "9", "1")
+    for words in ("unknown for 3 days", "open for 9 days", "exploited, as of 2026-12-01: CVE-1 in openssl"):
+        assert words in reading.warning
