@@ -1,7 +1,6 @@
 """Patching among customers: reboots, an operator who is cut off, bad updates, and servers that do it themselves."""
 
 import json
-import threading
 import time
 import zlib
 from collections.abc import Callable, Iterator
@@ -23,6 +22,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 RUN_S, GAP_S = 1200.0, 3.0
 STATE = "/var/lib/holdfast/patch"
+BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
 TRACKER = b"VERSION 1\nCVE-2026-1,,made up for this test\n\nopenssl,0,SHRF,99,\n\nopenssl,openssl\n"
 # The clock's service has it loaded, and nothing that needs a reboot.
 LIBRARY = "libnettle8t64"
@@ -47,9 +47,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield set_up(made)
         return
     with lab_cluster(tmp_path_factory.mktemp("patch"), spec) as made:
-        with firmware(set_up(made)):
-            # What Debian has published since the image was made.
-            patch(made, "--all")
+        # What Debian has published since the image was made.
+        patch(set_up(made), "--all")
         yield made
 
 
@@ -86,26 +85,6 @@ def until(condition: Callable[[], object]) -> None:
 
 
 @contextmanager
-def firmware(shop: LabCluster) -> Iterator[list[str]]:
-    """A lab machine stays off when it reboots: switch it on again. Yields the hosts that did."""
-    over, hosts, booted = threading.Event(), set(shop.hosts), list[str]()
-
-    def watch() -> None:
-        while not over.wait(3):
-            for host in hosts - running(shop.lab.plan.name).keys():
-                booted.append(host)
-                shop.lab.power_on(host)
-
-    thread = threading.Thread(target=watch)
-    thread.start()
-    try:
-        yield booted
-    finally:
-        over.set()
-        thread.join()
-
-
-@contextmanager
 def unharmed(shop: LabCluster, measured: Measured) -> Iterator[Customers]:
     """Customers order meanwhile: every order succeeds and is kept."""
     shop.ready()
@@ -122,16 +101,20 @@ def unharmed(shop: LabCluster, measured: Measured) -> Iterator[Customers]:
 
 def test_every_host_reboots_though_the_operator_is_cut_off(shop: LabCluster, measured: Measured) -> None:
     new = suffix()
+    boots = {shop.inside(host, *BOOT_ID) for host in shop.hosts}
     publish(shop, "libssl3t64", new, f"{KERNEL}; {after_install('sleep 20')}")
     assert "known to be exploited: openssl (CVE-2026-1)" in patch(shop, "--check")
     assert all("security updates of libssl3t64" in each and "exploited" in each for each in warnings(shop))
-    with firmware(shop) as booted, unharmed(shop, measured):
+    with unharmed(shop, measured):
         with shop.running("patch", "-y", "--lists", str(shop.folder)) as operator:
             until(lambda: having(shop, "libssl3t64", new) or operator.poll() is not None)
+        (first,) = having(shop, "libssl3t64", new)
         assert "is being patched" in shop.holdfast("restart", "-y", expect=75).stderr
-        until(lambda: booted and "host unreachable" not in str(shop.status()))
-        patch(shop)
-        assert sorted(booted) == having(shop, "libssl3t64", new) == shop.hosts
+        until(lambda: first not in running(shop.lab.plan.name))
+        shop.power("on", first)
+        assert "patched 2 hosts" in patch(shop)
+        assert having(shop, "libssl3t64", new) == shop.hosts
+        assert boots.isdisjoint(shop.inside(host, *BOOT_ID) for host in shop.hosts)
         assert not any("security updates" in each for each in warnings(shop))
     assert "nothing to patch" in patch(shop)
     shop.holdfast("plan", "--exit-code")
@@ -188,7 +171,6 @@ def test_a_host_that_loses_power_while_it_installs_goes_on_by_itself(shop: LabCl
     with shop.running("patch", "socat", "-y", "--lists", str(shop.folder)) as operator:
         until(lambda: "cut" in shop.inside("b", "ls", "/srv") or operator.poll() is not None)
         shop.power("off", "b")
-        shop.power("on", "b")
         assert "patched 1 host" in operator.communicate(timeout=RUN_S)[1]
     shop.inside("b", "rm", "/srv/cut")
     assert having(shop, "socat", f"{former}.1") == ["b"]

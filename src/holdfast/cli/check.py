@@ -45,5 +45,7 @@ def check(
     if output is Format.TEXT and failures:
         show(failure_lines(singles, doubles, remedy(spec)))
     emit(output, data, findings_lines(found))
+    if not spec.patch_every:
+        say('unattended-upgrades is off on these servers: run holdfast patch, or add patch: {every: "Sun 03:00"}')
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")

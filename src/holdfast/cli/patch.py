@@ -14,7 +14,9 @@ from holdfast.audit.exposure import tell_exposure
 from holdfast.audit.lists import Lists, newest_lists
 from holdfast.cli.changes import perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, cluster_of, open_design
+from holdfast.cli.drill_environment import lab_under
 from holdfast.cli.terminal import YesOption, say, show
+from holdfast.lab.processes import running
 from holdfast.model.errors import UsageError
 from holdfast.model.event import Event
 from holdfast.model.updates import TIMEOUT_S, Order, Pending
@@ -62,7 +64,7 @@ def patch(
         raise UsageError("choose one: names of packages, --all or --rollback")
     if wrong := [name for name in names if not _PACKAGE.fullmatch(name)]:
         raise UsageError(f"{wrong[0]!r} is not the name of a Debian package, such as openssl")
-    cluster = cluster_of(file, open_design(file))
+    cluster = _with_reboots(cluster_of(file, open_design(file)))
     known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
     for name, why in known.why.items():
         since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""
@@ -77,6 +79,21 @@ def patch(
         words = ("--rollback",) if rollback else ("--all",) if everything else names
         perform(cluster, Operation(" ".join(("patch", *words)), steps), yes)
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
+
+
+def _with_reboots(cluster: Cluster) -> Cluster:
+    """A lab machine goes off where a server reboots: switch on those that go off while this command runs."""
+    lab = lab_under(cluster.file, cluster.design)
+    if lab is None:
+        return cluster
+    were_on = running(lab.plan.name).keys()
+
+    async def connect(host: str) -> Wire:
+        if host in were_on and host not in running(lab.plan.name):
+            await asyncio.to_thread(lab.power_on, host)
+        return await cluster.connect(host)
+
+    return replace(cluster, connect=connect)
 
 
 async def _plan(
