@@ -16,3 +16,33 @@ tests:
             exp_annotations:
               what: 2 services of a have run an older version than is installed for a week
               remedy: holdfast apply restarts them, one member at a time
+  - interval: 1h
+    input_series:
+      - {series: 'holdfast_member_fact{fact="days unpatched",host="a"}', values: 7x9 8x40}
+      - {series: 'holdfast_member_fact{fact="exploited holes",host="a"}', values: 0x9 2x40}
+      - {series: 'holdfast_member_fact{fact="remote holes",host="a"}', values: 0x9 2x40}
+    alert_rule_test:
+      - {alertname: SecurityUpdatesOverdue, eval_time: 9h}
+      - alertname: SecurityUpdatesOverdue
+        eval_time: 12h
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", fact: days unpatched, host: a}
+            exp_annotations:
+              what: security updates have been open on a for 8 days
+              remedy: holdfast patch; holdfast status names the packages
+      - {alertname: ExploitedHoleOpen, eval_time: 9h}
+      - alertname: ExploitedHoleOpen
+        eval_time: 12h
+        exp_alerts:
+          - exp_labels: {severity: critical, follows: "false", fact: exploited holes, host: a}
+            exp_annotations:
+              what: a has 2 holes that attackers are known to use
+              remedy: holdfast patch; holdfast status names the packages
+      - {alertname: RemoteHoleOpen, eval_time: 30h}
+      - alertname: RemoteHoleOpen
+        eval_time: 36h
+        exp_alerts:
+          - exp_labels: {severity: warning, follows: "false", fact: remote holes, host: a}
+            exp_annotations:
+              what: a has 2 holes that can be reached over the network
+              remedy: holdfast patch; holdfast status names the packages

@@ -168,3 +168,14 @@ tests:
             exp_annotations:
               what: the disk at / of c has 5% left
               remedy: "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+  # A host that reboots in its turn wakes nobody, unless it stays away.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="host",host="a"}', values: 1x3 0x20}
+      - {series: 'holdfast_member_fact{fact="being patched",host="a"}', values: 0 0 1 1 stale}
+    alert_rule_test:
+      - {alertname: HostDown, eval_time: 9m}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HostDown",alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{value: 1}]
