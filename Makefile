@@ -1,11 +1,14 @@
 .DEFAULT_GOAL := help
-.PHONY: help install demo test test-long check fix docs lock bench clean distclean
+.PHONY: help install wheel demo test test-long check fix docs lock bench clean distclean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
 
 install: ## the command holdfast alone, for you (or, as root, for everybody here)
 	@scripts/install
+
+wheel: ## one file in dist/ that installs Holdfast without this clone
+	@scripts/wheel
 
 demo: ## a cluster on real machines, a power cut, and what clients saw of it
 	@scripts/demo

@@ -88,3 +88,10 @@ install_locked() {
         "${install[@]}" --no-build-isolation "$@" >&2 ||
         die "pip could not install the Python packages (its own words are above)"
 }
+
+# Set $copy to a copy of the project to build from: what one build leaves behind would get into the next.
+copy_project() {
+    copy=$(mktemp -d)
+    trap 'rm -rf "$copy"' EXIT
+    cp -rL pyproject.toml README.md LICENSE src "$copy"
+}

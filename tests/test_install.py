@@ -11,6 +11,11 @@ from pathlib import Path
 import pytest
 
 import house
+from holdfast import __version__
+from holdfast.cli.demo import EXAMPLE
+from holdfast.design.load import load
+from holdfast.runner import version
+from holdfast.runner.site import RunError
 from test_tidy import must_be_empty
 
 
@@ -61,3 +66,20 @@ def test_an_installed_copy_has_everything(tmp_path: Path) -> None:
     must_be_empty(
         (name for name in wanted if "/golden/" not in name and name not in packed), "say so in package-data"
     )
+
+    # The demo's example is the repository's, file by file.
+    zipfile.ZipFile(wheel).extractall(tmp_path / "unpacked")
+    example = tmp_path / "unpacked" / EXAMPLE.relative_to(house.SRC.parent)
+    assert load(example / "cluster.yaml") == load(house.ROOT / "cluster.yaml")
+
+
+def test_the_changelog_begins_with_this_version() -> None:
+    assert re.findall(r"^## (\S+)", (house.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == __version__
+
+
+def test_only_a_newer_version_on_the_servers_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(version, "__version__", "0.9.1")
+    for applied_by in ("", "0.9.0", "0.9.1"):
+        version.refuse_newer("a", applied_by)
+    with pytest.raises(RunError, match=r"install 0\.10\.0 or newer"):
+        version.refuse_newer("a", "0.10.0")

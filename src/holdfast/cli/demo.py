@@ -1,6 +1,8 @@
 """The demo: a cluster on real machines, a power cut, and what clients saw of it."""
 
 import asyncio
+import shutil
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -24,12 +26,14 @@ from holdfast.design.judge import Status
 from holdfast.drills.clients.base import CustomerPace
 from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.priority import going_first
+from holdfast.lab.host import require_lab
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.lock import measuring
 from holdfast.runner.site import RunError
 from holdfast.views.report.story import DemoResult, result_of, story
 
+EXAMPLE = Path(__file__).parents[1] / "demo-files"
 LED_LAYER = "database"
 # The drill whose story is told, and for how long the machine is off: the others must take over without it.
 POWER_CUT, OFF_S = "leader-power-off", 20.0
@@ -42,7 +46,13 @@ def demo(
     output: OutputOption = Format.TEXT,
     timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds a member may take.")] = 180.0,
 ) -> None:
-    """Make the lab, apply the cluster, cut the leader's power while clients shop, and count what they lost."""
+    """Make the lab, apply the cluster, cut the leader's power while clients shop, and count what they lost.
+
+    In an empty folder it first writes the example: a cluster file and a small shop.
+    """
+    if file.name == CLUSTER_FILE.name and file.parent.is_dir() and not any(file.parent.iterdir()):
+        require_lab()
+        write_example(file.parent)
     design = open_design(file)
     if not design.spec.entry.vip:
         raise RunError(f"{file}: the demo comes in through the floating address; give the edge layer a vip")
@@ -58,6 +68,13 @@ def demo(
     for line in _farewell(file, design):
         say(line)
     raise typer.Exit(code)
+
+
+def write_example(folder: Path) -> None:
+    """Put the example's cluster file and its shop into a folder."""
+    shutil.copytree(EXAMPLE / "examples", folder / "examples", ignore=shutil.ignore_patterns("__pycache__", ".*"))
+    shutil.copy(EXAMPLE / CLUSTER_FILE, folder)
+    say(f"wrote the example: {folder / CLUSTER_FILE}, and a shop in {folder / 'examples/shop'}")
 
 
 def _power_cut(file: Path, cluster: Cluster) -> DemoResult:
@@ -98,12 +115,12 @@ def _farewell(file: Path, design: Design) -> tuple[str, ...]:
     return (
         f"Everything is left running. The shop: https://{design.spec.entry.vip}/",
         f"  (its certificate is signed by this cluster's own CA: {authority_file(file)})",
-        "Next, with .venv/bin/holdfast:",
+        "Next:" if shutil.which("holdfast") else f"Next, with {sys.argv[0]}:",
         f"  holdfast status{named} --watch        the whole cluster on one page",
         f"  holdfast drill list{named}            the disasters it can be put through; then: drill run NAME",
         f"  holdfast prove{named}                 a dozen of them, with a report to show",
         f"  holdfast switchover{named}            move the database leader in a planned way",
         f"  holdfast lab power off NAME{named}    your own power cut; then: power on",
         f"  holdfast topology{named} --svg FILE   a picture of it",
-        "  make clean                      remove every machine and every trace",
+        f"  holdfast lab down{named}              remove the machines",
     )

@@ -25,7 +25,7 @@ _MODULES = {
     "connect": ("basics", "connect", "entry"),
     "audit": ("basics", "files", "audit", "entry"),
     "usage": ("basics", "units", "usage", "entry"),
-    "hold": ("basics", "files", "task", "hold", "entry"),
+    "hold": ("basics", "files", "ledger", "task", "hold", "entry"),
     "task": ("basics", "files", "task", "entry"),
     "state": ("basics", "files", "ledger", "state", "entry"),
     "build": (*_PARTS, "packages", "build", "entry"),

@@ -31,6 +31,7 @@ from holdfast.runner.runs import Run, recorded
 from holdfast.runner.site import RunError, Site, UnreachableError
 from holdfast.runner.state import Stamp
 from holdfast.runner.vault import Vault
+from holdfast.runner.version import refuse_newer
 
 NO_ALERTS = "nobody sends alerts here: add metrics: {} under layers, and apply"
 NOBODY_TOLD = "nobody is told of alerts here: name somebody under alerts of the layer metrics, and apply"
@@ -327,6 +328,7 @@ class Cluster:
 
     def _refuse_foreign(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
+            refuse_newer(host, host_state.ledger.get("version", ""))
             if host_state.ledger["vault"] not in ("", self.vault.id):
                 raise RunError(
                     f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "

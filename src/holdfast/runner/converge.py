@@ -7,6 +7,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.member import Member
@@ -367,7 +368,7 @@ async def _unpack(site: Site, host: str, archive: Archive) -> None:
 
 async def act(site: Site, host: str, wire: Wire, request: dict[str, Any]) -> None:
     """Send one request to act, telling its events. Raises RunError naming the machine and the reason."""
-    whole = {"remove": [], "stop": [], "members": [], "vault": site.vault} | request
+    whole = {"remove": [], "stop": [], "members": [], "vault": site.vault, "version": __version__} | request
     try:
         async for event in agent.events(wire, "act", whole):
             if event["event"] in ("unit", "step", "note"):

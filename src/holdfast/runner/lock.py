@@ -15,6 +15,7 @@ from holdfast.runner import agent
 from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.version import refuse_newer
 from holdfast.wire.base import Wire
 
 # Far below the silence after which a server gives the lock free (onhost.hold.SILENCE_S, 30 s).
@@ -48,6 +49,7 @@ async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
         await lines.aclose()
         raise LockedError(f"{host}: {_words(answer['by'])}")
     try:
+        refuse_newer(host, answer.get("version", ""))
         yield answer["left"]
     finally:
         over.set()

@@ -31,7 +31,7 @@ def answer(request: Data) -> Data:
     """
     make_room()
     ledger = read_ledger()
-    ledger |= {name: request[name] for name in ("vault", "design") if name in request}
+    ledger |= {name: request[name] for name in ("vault", "design", "version") if name in request}
     write_ledger(ledger)
     remove(ledger, request["remove"], request["stop"])
     ledger["owed"] |= {unit: "restart" for each in request["members"] for unit in each.get("restart", ())}

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from holdfast.runner.onhost.basics import LOCK, Data, say
 from holdfast.runner.onhost.files import locking
+from holdfast.runner.onhost.ledger import read_ledger
 from holdfast.runner.onhost.task import at_work
 
 SILENCE_S = 30.0
@@ -37,7 +38,7 @@ def answer(request: Data) -> Data:
         file.write(json.dumps(request["owner"]))
         file.flush()
         _note(request["owner"])
-        say(event="answer", answer={"held": True, "by": "", "left": left})
+        say(event="answer", answer={"held": True, "by": "", "left": left, "version": read_ledger()["version"]})
         _wait_for_end()
         file.truncate(0)
     return {"held": False, "by": ""}

@@ -38,6 +38,7 @@ def read_ledger() -> Data:
         "masked": [],
         "vault": "",
         "design": "",
+        "version": "",
         "state": {},
     } | found
 

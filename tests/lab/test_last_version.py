@@ -1,0 +1,74 @@
+"""A cluster that the last released version built is taken over by this one, while customers shop."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from holdfast import __version__
+from holdfast.model.parts import Unit
+from lab.cluster import ROOT, LabCluster, spec_of
+from lab.figures import Measured
+from lab.installed import from_commit, run
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Iterator[LabCluster]:
+    """The example with backups, metrics and logs, built by the last version alone: its lab, its shop, its apply."""
+    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
+    version, commit = next(each for each in released if each[0] != __version__)
+    folder = tmp_path / "old"
+    holdfast = from_commit(folder, commit)
+    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
+    spec = spec_of("former", "10.87.3").replace("layers:\n", "layers:\n  backup: {}\n  metrics: {}\n  logs: {}\n")
+    cluster = LabCluster(folder, spec)
+    try:
+        run(folder, holdfast, "lab", "up")
+        run(folder, holdfast, "apply", "-y")
+        yield cluster
+    finally:
+        run(folder, holdfast, "lab", "down")
+
+
+def invocations(cluster: LabCluster) -> dict[tuple[str, str], str]:
+    """Return, by member and service, the id that systemd renews at each start; "" for one that never ran."""
+    show = ("systemctl", "show", "--value", "--property=InvocationID")
+    return {
+        (member.name, part.name): cluster.inside(member.host, *show, part.name).strip()
+        for member, parts in cluster.design.parts.items()
+        for part in parts
+        if isinstance(part, Unit) and part.running and part.name.endswith(".service")
+    }
+
+
+def test_the_plan_names_every_interruption_of_a_takeover(old: LabCluster, measured: Measured) -> None:
+    with old.customers(reads_per_s=5) as shop:
+        shop.shop_calmly()
+        before, saved = invocations(old), str(old.folder / "plan.json")
+        print(old.holdfast("plan", "--no-diff").stdout)
+        changes = old.data("plan", "--out", saved)["changes"]
+        old.holdfast("apply", saved, timeout_s=900)
+        old.ready()
+        shop.shop_calmly()
+    named = {each["member"] for each in changes if each["effect"] in ("restart", "failover")}
+    restarted = {key[0] for key, now in invocations(old).items() if before[key] not in ("", now)}
+    measured("changes", len(changes))
+    measured("members whose interruption the plan named", len(named))
+    measured("members that were restarted", len(restarted))
+    measured("failed requests", shop.failures())
+    measured("longest gap between orders (s)", shop.writes_gap_s())
+    measured("orders, none lost", shop.assert_nothing_lost())
+    assert restarted <= named
+    assert not shop.failed_requests()
+    assert old.data("plan")["changes"] == []
+
+    # And this version leaves alone what the next one has applied.
+    newer = f's/"version": "{__version__}"/"version": "99.0.0"/'
+    old.inside("b", "sed", "-i", newer, "/var/lib/holdfast/ledger.json")
+    for verb in ("apply", "switchover"):
+        assert "99.0.0" in old.holdfast(verb, "-y", expect=1).stderr
