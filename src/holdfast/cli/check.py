@@ -30,6 +30,7 @@ def check(
         "schema_version": 1,
         "cluster": spec.name,
         "digest": design.digest,
+        "sources": list(spec.sources),
         "findings": [plain(each) for each in found],
     }
     if show_all:

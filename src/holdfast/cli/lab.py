@@ -1,6 +1,7 @@
 """The lab verbs: your cluster in miniature, on this computer."""
 
 import os
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Annotated
 
@@ -9,8 +10,11 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit, say, under_way
 from holdfast.design.design import Design, plain
+from holdfast.design.lab_copy import HEADING, rewritten
+from holdfast.design.load import cluster_text
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.lab.owner import lab_name
+from holdfast.model.errors import UsageError
 from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.wire.client import asyncssh
 
@@ -25,6 +29,27 @@ def lab_up(
     with under_way("holdfast lab up goes on from there, holdfast lab down removes what was made"):
         new_lab(file, open_design(file), bare).up()
     say("Next: holdfast apply")
+
+
+def lab_copy(
+    folder: Annotated[Path, typer.Argument(help="A new folder, or that of an earlier copy.")],
+    network: Annotated[
+        IPv4Network, typer.Option("--network", parser=IPv4Network, metavar="CIDR", help="The network of the lab.")
+    ] = IPv4Network("10.77.0.0/24"),
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Write a copy of the cluster file for a lab beside production.
+
+    The copy has other addresses, keeps its backups on its own machines, alerts nobody, and asks for no public
+    certificate. It has no data and no secrets of production.
+    """
+    copy, target = rewritten(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
+    if any(folder.glob("*")) and not (target.is_file() and target.read_text().startswith(HEADING)):
+        raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
+    folder.mkdir(parents=True, exist_ok=True)
+    target.write_text(copy.text)
+    without = f", without {', '.join(copy.left_out)}" if copy.left_out else ""
+    say(f"wrote {target}{without}. Next, in {folder}: sudo holdfast lab up")
 
 
 def lab_down(file: FileOption = CLUSTER_FILE) -> None:

@@ -246,6 +246,7 @@ VERBS = {
         "Make and start the machines.",
         ("sudo holdfast lab up", "sudo holdfast lab up --bare    # apply installs everything, as on new servers"),
     ),
+    "lab copy": Verb(PROVE, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
     "lab down": Verb(PROVE, "Remove the machines and every trace of them.", ("sudo holdfast lab down",)),
     "lab status": Verb(PROVE, "Which machines are on.", ("sudo holdfast lab status",)),
     "lab shell": Verb(

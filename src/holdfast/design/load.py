@@ -59,7 +59,7 @@ _COPY = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
 
 def load(path: Path, components: Components = None) -> Spec:
     """Return the spec of a cluster file and the digests of its sources. Raises SpecError with every fault."""
-    text = _text(path)
+    text = cluster_text(path)
     spec = parse(text, str(path), _reader(path), components)
     sources = MappingProxyType(dict(_releases(path, text, spec, components)))
     spec = replace(spec, sources=sources, given=_given(path.parent / ".holdfast"))
@@ -98,7 +98,7 @@ def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[F
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
     """Return every setting of a cluster file, defaults included. Raises SpecError with every fault."""
-    text = _text(path)
+    text = cluster_text(path)
     return settings(parse(text, str(path), _reader(path), components), given(text))
 
 
@@ -217,7 +217,8 @@ def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
                 yield Finding(f"{what}: no server can be entered with it", "ssh.key", error.hint)
 
 
-def _text(path: Path) -> str:
+def cluster_text(path: Path) -> str:
+    """Return the text of a cluster file. Raises SpecError."""
     if path == STDIN:
         return _decoded(path, _piped())
     try:

@@ -32,6 +32,7 @@ class Rules:
     - ``outage``: what customers notice when some of its members fail at once, by the rules that it follows itself.
     - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
       their texts, by option. Nothing of them is in the design.
+    - ``not_in_lab``: options that `holdfast lab copy` leaves out: they reach the outside, or fit real servers only.
     """
 
     check: Callable[[Spec, Layer], tuple[Problem, ...]] = lambda _spec, _layer: ()
@@ -41,6 +42,7 @@ class Rules:
     examine: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (
         lambda _spec, _layer, _texts, _now: ()
     )
+    not_in_lab: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

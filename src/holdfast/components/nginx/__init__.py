@@ -20,6 +20,7 @@ component = Component(
     probes=probes,
     drain_host=drain_host,
     rules=Rules(
+        not_in_lab=("acme", "acme_server", "certificate", "key", "interface"),
         check=check,
         foresee=foresee,
         outage=while_one_is_left("no visitor gets in"),

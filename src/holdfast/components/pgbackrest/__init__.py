@@ -21,7 +21,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, foresee=foresee, files=files),
+    rules=Rules(check=check, foresee=foresee, files=files, not_in_lab=("to",)),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,

@@ -20,7 +20,7 @@ component = Component(
     build=build,
     probes=probes,
     drain_host=drain_host,
-    rules=Rules(check=check, foresee=foresee, files=files, examine=examine),
+    rules=Rules(check=check, foresee=foresee, files=files, examine=examine, not_in_lab=("alerts", "heartbeat")),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(look_after=look_after, alert_commands=alert_commands),
 )

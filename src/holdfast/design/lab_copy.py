@@ -1,0 +1,78 @@
+"""A cluster file rewritten for a lab: the same layers, but nothing that leads to production."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from io import StringIO
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import PurePath
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from holdfast.components import registry
+from holdfast.design.parse import parse
+from holdfast.model.errors import UsageError
+from holdfast.model.spec import Layer, Spec
+
+HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
+# A lab has a login of its own.
+_NOT_IN_LAB = ("ssh",)
+
+
+@dataclass(frozen=True, slots=True)
+class LabCopy:
+    """The text of the copy, and the settings that it leaves out (``layers.backup.to``)."""
+
+    text: str
+    left_out: tuple[str, ...]
+
+
+def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
+    """Return a copy of the cluster file at the absolute path ``file``, with its hosts in ``network``.
+
+    The copy uses the sources beside the original. Raises SpecError, and UsageError for a network that does not fit.
+    """
+    spec, yaml = parse(text, str(file), lambda *_: "0" * 64), YAML()
+    yaml.preserve_quotes = True
+    data = _replaced(yaml.load(text), _addresses(spec, network))
+    data["network"] = str(network)
+    left_out = [key for key in _NOT_IN_LAB if data.pop(key, None)]
+    for name, options in data["layers"].items():
+        if not options:
+            continue
+        layer = spec.layers[name]
+        dropped = registry()[layer.engine].rules.not_in_lab
+        left_out += [f"layers.{name}.{key}" for key in dropped if options.pop(key, None)]
+        for key, path in _paths(spec, layer):
+            if key in options:
+                options[key] = _replaced(options[key], {path: str(file.parent / path)})
+    written = StringIO()
+    yaml.dump(data, written)
+    return LabCopy(HEADING + written.getvalue(), tuple(left_out))
+
+
+def _addresses(spec: Spec, network: IPv4Network) -> dict[str, str]:
+    """Return old → new address. Each keeps its last bits, so one more host does not move the others."""
+    if network.overlaps(IPv4Network(spec.network)):
+        raise UsageError(f"a lab in {network} would hide the servers in {spec.network}: choose another --network")
+    old = filter(None, (*(host.address for host in spec.hosts), spec.entry.vip))
+    moved = {each: str(network[int(IPv4Address(each)) % network.num_addresses]) for each in old}
+    if len(set(moved.values()) - {str(network[0]), str(network[-1])}) < len(moved):
+        raise UsageError(f"{network} is too small for these addresses: choose a --network as large as {spec.network}")
+    return moved
+
+
+def _paths(spec: Spec, layer: Layer) -> Iterator[tuple[str, str]]:
+    """Yield key and path of everything that a layer reads from beside the cluster file."""
+    if layer.name in spec.sources:
+        yield "source", spec.sources[layer.name].path
+    for option, path in registry()[layer.engine].rules.files(layer).items():
+        yield option.partition(".")[0], path
+
+
+def _replaced(data: Any, values: Mapping[str, str]) -> Any:
+    if isinstance(data, dict):
+        return {key: _replaced(each, values) for key, each in data.items()}
+    if isinstance(data, list):
+        return [_replaced(each, values) for each in data]
+    return values.get(data, data)

@@ -1,0 +1,59 @@
+"""A copy of a cluster file for a lab leads nowhere near production."""
+
+from pathlib import Path
+
+import pytest
+
+from clikit import Desk
+from holdfast.design.load import load
+from holdfast.model.errors import Exit
+
+PRODUCTION = """
+name: shop
+hosts: {a: 192.0.2.11, b: {address: 192.0.2.12, zone: rack2}, c: 192.0.2.13}
+ssh: {user: ops}
+layers:
+  edge: {vip: 192.0.2.100, acme: ops@example.org, interface: bond0}
+  app: {source: app, command: run, domains: [shop.example.org], environment: {RATE: 1.50},
+        settings: {/etc/shop/shop.ini: shop.ini}}
+  database: {}
+  backup: {to: [{hosts: [c]}]}
+  metrics: {alerts: [{slack: slack.url}], heartbeat: beat.url}
+"""
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    (tmp_path / "app").mkdir()
+    for name, text in {"app/run": "", "shop.ini": "[shop]", "cluster.yaml": PRODUCTION}.items():
+        (tmp_path / name).write_text(text)
+    return Desk(tmp_path, monkeypatch, capsys)
+
+
+def test_the_copy_needs_no_secret_and_names_nothing_of_production(desk: Desk) -> None:
+    for _ in range(2):
+        code, _, said = desk.holdfast("lab", "copy", "trial")
+        assert code == Exit.OK, said
+    assert "layers.backup.to" in said
+    copy = desk.folder / "trial/cluster.yaml"
+    assert [word for word in ("192.0.2", "ops", "bond0", " to:", ".url") if word in copy.read_text()] == []
+    assert "RATE: 1.50" in copy.read_text()
+    spec = load(copy)
+    assert (spec.host("b").address, spec.entry.vip) == ("10.77.0.12", "10.77.0.100")
+
+
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        ((".",), "is not empty"),
+        (("trial", "--network", "192.0.0.0/16"), "would hide the servers"),
+        (("trial", "--network", "10.77.0.0/30"), "too small"),
+        (("trial", "--network", "near"), "Invalid value"),
+    ],
+)
+def test_a_copy_that_would_do_harm_is_refused(desk: Desk, words: tuple[str, ...], why: str) -> None:
+    before = desk.files()
+    code, _, said = desk.holdfast("lab", "copy", *words)
+    assert code == Exit.USAGE
+    assert why in said
+    assert desk.files() == before
