@@ -201,9 +201,9 @@ def test_a_member_is_hit_where_it_runs() -> None:
 def test_every_unit_with_processes_can_be_killed_hung_restarted_and_kept_down(layout: str) -> None:
     names = faults(layout).keys()
     for component in design(layout).components:
-        if component not in ("firewall", "patcher", "pki"):
+        if component not in ("firewall", "hardware", "patcher", "pki"):
             assert [name for name in names if name.startswith(component) and name.endswith("-kill")], component
-    assert not [name for name in names if name.startswith(("firewall", "patcher", "pki"))], (
+    assert not [name for name in names if name.startswith(("firewall", "hardware", "patcher", "pki"))], (
         "no process, nothing to kill"
     )
     for name in [name.removesuffix("-restart") for name in names if name.endswith("-restart")]:

@@ -67,7 +67,7 @@ LODGERS = {
     "sentinel": "valkey",
 }
 # Names of components that are ordinary words or words of the spec: these may be said anywhere.
-ORDINARY = {"app", "base", "pki", "firewall", "watcher"}
+ORDINARY = {"app", "base", "pki", "firewall", "hardware", "watcher"}
 # Words said outside their home that are tolerated, each with its reason.
 SAID_OUTSIDE = {
     # Debian's package would make a database of its own while the image is built, before any design is applied.

@@ -211,7 +211,7 @@ class LabCluster:
     def evidence(self) -> str:
         """The status, and the last journal lines of members that are not healthy."""
         status = self.status()
-        sick = [each for each in status["members"] if each["state"] != "ok"]
+        sick = [each for each in status["members"] if each["state"] not in ("ok", "unavailable")]
         return "\n".join([describe(status), *(self._journal(each["host"], each["component"]) for each in sick)])
 
     def _journal(self, host: str, component: str) -> str:
@@ -234,7 +234,11 @@ def leaders(status: Status, component: str) -> list[str]:
 def describe(status: Status) -> str:
     """Return a status in a few lines: those that are not healthy, and who leads."""
     members = status["members"]
-    sick = [f"  {each['name']}: {each['state']} {each['reason']}" for each in members if each["state"] != "ok"]
+    sick = [
+        f"  {each['name']}: {each['state']} {each['reason']}"
+        for each in members
+        if each["state"] not in ("ok", "unavailable")
+    ]
     roles = ", ".join(f"{each['name']} {each['role']}" for each in members if each["role"])
     return "\n".join([f"{status['health']}; address held by {status['vip_holder']}; {roles}", *sick])
 

@@ -32,7 +32,7 @@ def test_status_has_the_promised_keys(cluster: LabCluster) -> None:
     assert {each["name"] for each in status["members"]} == {member.name for member in cluster.design.members}
     for each in status["members"]:
         assert {"name", "host", "component", "role", "state", "reason"} <= set(each)
-        assert each["state"] == "ok"
+        assert each["state"] == ("unavailable" if each["component"] == "hardware" else "ok")
     text = cluster.holdfast("status").stdout
     assert "HEALTHY" in text
     assert "\x1b" not in text

@@ -95,9 +95,9 @@ class Design:
         return tuple(copy for each in found for copy in each)
 
     def packages(self) -> tuple[str, ...]:
-        """Return the names of all Debian packages of the design, sorted."""
-        found = {part.name for parts in self.parts.values() for part in parts if isinstance(part, Package)}
-        return tuple(sorted(found))
+        """Return the names of the Debian packages that any machine needs for the design, sorted."""
+        found = (part for parts in self.parts.values() for part in parts if isinstance(part, Package))
+        return tuple(sorted({each.name for each in found if not each.physical_only}))
 
     def commands_ahead(self) -> tuple[tuple[str, ...], ...]:
         """Return the commands of steps that need nothing but Debian's packages, each once, sorted."""

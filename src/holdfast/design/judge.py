@@ -57,7 +57,7 @@ class Status:
                     "host": member.host,
                     "component": member.component,
                     "role": reading.role,
-                    "state": reading.state.value,
+                    "state": reading.word,
                     "reason": reading.reason,
                     "warning": reading.warning,
                     "facts": dict(reading.facts),

@@ -43,7 +43,7 @@ def sentence(part: Part) -> str:
     """Return a part in one line of words; "" for parts that live only on the operator's side."""
     match part:
         case Package():
-            return f"package {part.name}"
+            return f"package {part.name}" + (" (on physical servers)" if part.physical_only else "")
         case User():
             return f"user {part.name}"
         case Directory():

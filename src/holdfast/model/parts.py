@@ -35,12 +35,14 @@ class Package:
     """A Debian package that must be installed (any version of the release).
 
     ``unit`` is the unit that runs it, restarted in its turn after an update. ``masked``: services that come with it
-    are kept off, for it is there to be run by a unit of ours.
+    are kept off, for it is there to be run by a unit of ours. ``physical_only``: virtual machines and containers
+    do without it.
     """
 
     name: str
     unit: str = ""
     masked: bool = False
+    physical_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,6 +43,7 @@ class Reading:
     ``remedy``: what helps, where the reader can tell; a command only if it can mend just this.
     ``lasting``: it gets all of its data, which may take hours and ends by itself: no gate loses patience meanwhile.
     ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
+    ``available``: False when this host has nothing to examine. Nobody waits for that, and nobody calls it healthy.
     """
 
     state: State
@@ -53,6 +54,12 @@ class Reading:
     remedy: str = ""
     lasting: bool = False
     busy: Mapping[str, float] = field(default_factory=dict)
+    available: bool = True
+
+    @property
+    def word(self) -> str:
+        """The state as it is shown."""
+        return self.state.value if self.available else "unavailable"
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from holdfast.views.looks import HEALTH, LEADING_ROLES, STATES, by_urgency
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.words import clean, counted, listed, plural, unique
 
+NOT_AVAILABLE = "not available here"
+
 
 @dataclass(frozen=True, slots=True)
 class Problem:
@@ -62,8 +64,10 @@ def headline(status: Status) -> Line:
 
 
 def _tally(status: Status) -> str:
-    counts = Counter(reading.state for _, reading in status.members)
-    return ", ".join(f"{counts[state]} {state.value}" for state in sorted(counts, key=by_urgency)) or "none"
+    readings = sorted(
+        (each for _, each in status.members), key=lambda each: (not each.available, by_urgency(each.state))
+    )
+    return ", ".join(f"{count} {word}" for word, count in Counter(each.word for each in readings).items()) or "none"
 
 
 def _hosts(status: Status) -> tuple[str, ...]:
@@ -77,6 +81,8 @@ def _components(status: Status) -> tuple[str, ...]:
 def _cell(reading: Reading | None) -> Text:
     if reading is None:
         return Text("")
+    if not reading.available:
+        return Text(NOT_AVAILABLE, "dim")
     look = STATES[reading.state]
     words = reading.role or ("" if reading.state is State.OK else reading.state.value)
     style = "bold" if reading.role in LEADING_ROLES else "" if reading.role else look.style
@@ -97,7 +103,8 @@ def _roll(status: Status) -> tuple[Line, ...]:
     rows = []
     for name in _components(status):
         own = [(member, reading) for member, reading in status.members if member.component == name]
-        rows.append([Text(name), _counts(reading.state for _, reading in own), _roles(own)])
+        states = [reading.state for _, reading in own if reading.available]
+        rows.append([Text(name), _counts(states), _roles(own) if states else Text(NOT_AVAILABLE, "dim")])
     return columns(rows, indent=2)
 
 

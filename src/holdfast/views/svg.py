@@ -197,7 +197,7 @@ def _hue(layout: Layout, component: str) -> str:
 
 def _member(design: Design, layout: Layout, member: Member, reading: Reading | None) -> str:
     box = layout.boxes[member]
-    state = f" {reading.state}" if reading else ""
+    state = f" {reading.word}" if reading else ""
     stripe = Box(box.x + 5, box.y + 8, 4, box.height - 16)
     detail = _detail(design, member, box, reading)
     return group(
@@ -228,12 +228,12 @@ def _offers(design: Design, member: Member) -> str:
 def _member_words(member: Member, reading: Reading | None) -> str:
     if reading is None:
         return member.name
-    words = [member.name, reading.state.value, *([reading.role] if reading.role else [])]
+    words = [member.name, reading.word, *([reading.role] if reading.role else [])]
     return ", ".join(words) + (f": {reading.reason}" if reading.reason else "")
 
 
 def _sign(x: float, y: float, reading: Reading | None) -> str:
-    return _sign_of(x, y, reading.state) if reading else ""
+    return _sign_of(x, y, reading.state) if reading and reading.available else ""
 
 
 def _sign_of(x: float, y: float, state: State) -> str:
@@ -242,7 +242,7 @@ def _sign_of(x: float, y: float, state: State) -> str:
 
 
 def _chip(member: Member, box: Box, reading: Reading | None) -> str:
-    state = f" {reading.state}" if reading else ""
+    state = f" {reading.word}" if reading else ""
     return group(
         rect(box, f"chip{state}", box.height / 2),
         text(box.middle + (6 if reading else 0), box.y + 15, member.component, "chip-name", "middle"),

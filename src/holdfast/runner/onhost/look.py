@@ -93,14 +93,15 @@ def read_at_start(of: dict[str, list[Data]]) -> dict[str, list[str]]:
 def look_package(part: Data, facts: Data) -> Data:
     """Installed or not; one of the application's may have services of its own that would start."""
     if part["name"] not in facts["packages"]:
-        return {"state": "absent"}
+        needless = part.get("physical_only") and not run(["systemd-detect-virt", "--quiet"])["exit_code"]
+        return {} if needless else {"state": "absent"}
     loose = facts["loose"].get(part["name"], [])
     return {"state": "differs", "why": f"would start {', '.join(loose)} beside ours"} if loose else {}
 
 
 def told_by(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list[str]]:
     """Return units by the package of the design that tells of them; the first one does for those that came along."""
-    guests = [part["name"] for part in packages if part["masked"]]
+    guests = [part["name"] for part in packages if part["masked"] and not part.get("physical_only")]
     found: dict[str, list[str]] = {}
     for package, units in loose.items() if guests else ():
         found.setdefault(package if package in guests else guests[0], []).extend(units)

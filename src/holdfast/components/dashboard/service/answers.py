@@ -16,7 +16,7 @@ Words = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 # The states of members by their figures.
-STATES = ("ok", "starting", "degraded", "unknown", "down")
+STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
 ACKNOWLEDGED = timedelta(hours=12)
 LONGEST_HOURS = 24.0 * 90
 POINTS = 240

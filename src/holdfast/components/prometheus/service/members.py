@@ -15,6 +15,7 @@ from pathlib import Path
 from holdfast.model.probing import readings
 from holdfast.model.watch import SEVERITY, Reading, State
 
+UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
@@ -23,7 +24,7 @@ def figures(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator
     for member, reading in found.items():
         own = {"member": member, "vital": str(vital[member]).lower()}
         # The figure of a state is its place among them.
-        yield line("state", own, SEVERITY.index(reading.state))
+        yield line("state", own, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
         if reading.role:
             yield line("role", own | {"role": reading.role})
         if reading.state is not State.OK:

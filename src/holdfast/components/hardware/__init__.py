@@ -1,0 +1,17 @@
+"""Disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
+
+from holdfast.components.hardware.build import build, declare, place
+from holdfast.components.hardware.watch import probes
+from holdfast.model.contract import Component
+
+component = Component(
+    name="hardware",
+    purpose="early warning of failing disks, memory and network cards",
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+    # Moving work away from a failing disk takes an apply, so that disk must not stop one.
+    vital=False,
+    system=True,
+)

@@ -1,0 +1,35 @@
+"""A timer on every host that examines its devices and writes a report."""
+
+from holdfast.model.component import Context, Declaration
+from holdfast.model.parts import Effect, File, Package, Part, Unit
+from holdfast.model.programs import LIBRARY, package
+from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.templates import render
+
+NAME = "holdfast-hardware"
+SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
+REPORT = f"/var/lib/{NAME}/report.json"
+MODULES = ("__init__", "__main__", "device", "history", "smart", "sysfs")
+
+
+def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
+    """Every host: a design does not know which ones are virtual."""
+    return tuple(host.name for host in spec.hosts)
+
+
+def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Nothing is offered and nothing needed."""
+    return Declaration()
+
+
+def build(_context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host."""
+    service = render(__package__, "service.j2", library=LIBRARY, name=NAME, report=REPORT)
+    return (
+        # Without smartd: where it finds no disk, it would be a failed unit.
+        Package("smartmontools", masked=True, physical_only=True),
+        *package(__package__, "hardware", MODULES),
+        File(f"/etc/systemd/system/{SERVICE}", service),
+        File(f"/etc/systemd/system/{TIMER}", render(__package__, "timer.j2"), unit=TIMER, effect=Effect.RESTART),
+        Unit(TIMER),
+    )

@@ -1,0 +1,107 @@
+"""What the report of a server's devices means."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from holdfast.model.watch import Output, Reading, State
+
+Device = Mapping[str, Any]
+
+# Three runs of the timer.
+STALE_S = 1800
+# New errors in a week that healthy devices have, too. Any other counter warns of the first one.
+TOLERATED = {"corrected errors": 10, "receive errors": 100, "transmit errors": 100, "link losses": 10}
+# Data that cannot be read now: these warn without growing.
+NEVER_NORMAL = ("pending sectors", "mismatched sectors")
+# These do so during a disk's first week here, until it is known that they stand still.
+DAMAGE = ("reallocated sectors", "uncorrectable errors", "media errors")
+WORN_PERCENT, WORN_WITHIN_DAYS = 90, 90
+# Most disks are specified up to 60 °C, most SSDs up to 70 °C.
+HOT_DISK_C, HOT_SSD_C, MARGIN_C = 60, 70, 5
+# A sound quartz stays within 100.
+DRIFT_MAX_PPM = 200
+# What every server has, whether it tells of it or not.
+EXPECTED = ("disk", "memory", "sensor", "network card")
+
+_REPLACE = "check the backups (holdfast backup check), move leaders away (holdfast switchover), replace the part"
+_JOURNAL = "on that host: journalctl -u holdfast-hardware"
+
+
+def read_report(output: Output) -> Reading:
+    """Read three lines: the kind of virtualization, the time, and the report."""
+    if output.exit_code:
+        return Reading(State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL)
+    virtualization, *rest = output.stdout.splitlines()
+    if virtualization != "none":
+        return _unavailable(f"this host is a guest ({virtualization})", {})
+    report = json.loads(rest[1])
+    if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
+        return Reading(State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL)
+    return _judged(report["devices"], report["disks_gone"])
+
+
+def _unavailable(why: str, facts: Mapping[str, str], warning: str = "") -> Reading:
+    return Reading(State.OK, "", f"not available here: {why}", facts, warning, available=False)
+
+
+def _judged(devices: Sequence[Device], disks_gone: int) -> Reading:
+    facts = {name: text for each in devices for name, text in _facts(each)}
+    warnings = [_sentence(each, words) for each in devices if (words := list(_warnings(each)))]
+    if disks_gone:
+        warnings.append(f"{disks_gone} of last week's disks can no longer be read")
+    warning = "; ".join(warnings)
+    if failures := [_sentence(each, each["failures"]) for each in devices if each["failures"]]:
+        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warning, _REPLACE)
+    read = {each["kind"] for each in devices if not each["unreadable"]}
+    if "disk" not in read:
+        return _unavailable("no disk gives SMART data", facts, warning)
+    unseen = [kind for kind in EXPECTED if kind not in read] + [_name(each) for each in devices if each["unreadable"]]
+    return Reading(State.OK, "", f"not available here: {', '.join(unseen)}" if unseen else "", facts, warning)
+
+
+def _warnings(device: Device) -> Iterator[str]:
+    gauges, days_left = device["gauges"], device["days_left"]
+    for name, count in device["counters"].items():
+        if device["growth"][name] > TOLERATED.get(name, 0):
+            yield f"has more {name} (+{device['growth'][name]} within a week, now {count})"
+        elif count and (name in NEVER_NORMAL or (name in DAMAGE and device["new"])):
+            yield f"has {name} ({count})"
+    if gauges.get("wear", 0) >= WORN_PERCENT:
+        yield f"has used {gauges['wear']} % of its rated writes"
+    if days_left and days_left <= WORN_WITHIN_DAYS:
+        yield f"will be worn out in about {days_left} days"
+    if gauges.get("temperature", 0) >= _hot_c(gauges):
+        yield f"is at {gauges['temperature']} °C"
+    if abs(gauges.get("drift in ppm", 0)) > DRIFT_MAX_PPM:
+        yield f"drifts by {gauges['drift in ppm']:.0f} ppm"
+
+
+def _hot_c(gauges: Mapping[str, float]) -> float:
+    if "critical temperature" in gauges:
+        return gauges["critical temperature"] - MARGIN_C
+    return HOT_SSD_C if "wear" in gauges else HOT_DISK_C
+
+
+def _facts(device: Device) -> Iterator[tuple[str, str]]:
+    """Yield every value by its name. Numbers become metrics, and a "share of" something gets a forecast."""
+    name = _name(device)
+    for what, value in (device["counters"] | device["gauges"]).items():
+        # Without an exponent, or it would not count as a number.
+        yield f"{name}: {what}", f"{value:f}".rstrip("0").rstrip(".")
+    if "wear" in device["gauges"]:
+        yield f"share of rated writes ({name})", f"{device['gauges']['wear'] / 100:.2f}"
+    if device["days_left"] is not None:
+        yield f"{name}: days until worn out", str(device["days_left"])
+    if device["unreadable"]:
+        yield name, device["unreadable"]
+
+
+def _name(device: Device) -> str:
+    return f"{device['kind']} {device['name']}".strip()
+
+
+def _sentence(device: Device, findings: Sequence[str]) -> str:
+    # Whoever swaps a disk asks for its serial number.
+    serial = f" (serial {device['serial']})" if device["serial"] else ""
+    return f"{_name(device)}{serial} {' and '.join(findings)}"

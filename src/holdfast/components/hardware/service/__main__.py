@@ -1,0 +1,71 @@
+"""hardware REPORT: examine all devices once, and write the report. The history lies beside it."""
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from . import history, smart, sysfs
+from .device import Device
+
+# A healthy disk answers within a second; the kernel gives a command 30.
+ANSWER_S = 45
+UNANSWERED = (OSError, ValueError, LookupError, subprocess.TimeoutExpired)
+
+
+def output(*argv: str) -> str:
+    """Return what a command prints, whatever its exit code: that of smartctl tells of the disk, not of the call."""
+    return subprocess.run(argv, capture_output=True, text=True, errors="replace", timeout=ANSWER_S).stdout
+
+
+def disks() -> Iterator[Device]:
+    """Yield every disk that smartctl finds, also behind MegaRAID controllers."""
+    try:
+        found = json.loads(output("smartctl", "--json", "--scan-open")).get("devices", ())
+    except UNANSWERED as error:
+        yield Device("disk", unreadable=str(error))
+        return
+    for each in found:
+        path, kind = each["name"], each["type"]
+        # Disks behind a controller share its path, and differ in their type: "megaraid,3".
+        name = path.removeprefix("/dev/") + (f" {kind}" if "," in kind else "")
+        try:
+            yield smart.disk(name, json.loads(output("smartctl", "--json", "--all", "--device", kind, path)))
+        except UNANSWERED as error:
+            yield Device("disk", name, unreadable=str(error))
+
+
+def clock() -> Device:
+    """Return how far the clock is off, and how fast it would drift without chrony."""
+    try:
+        fields = output("chronyc", "-n", "-c", "tracking").split(",")
+        return Device("clock", gauges={"offset in seconds": float(fields[4]), "drift in ppm": float(fields[7])})
+    except UNANSWERED:
+        return Device("clock", unreadable="chrony does not answer")
+
+
+def write(path: Path, data: object) -> None:
+    """Replace a file in one step."""
+    fresh = path.with_suffix(".new")
+    fresh.write_text(json.dumps(data) + "\n")
+    fresh.replace(path)
+
+
+def main(report: Path) -> None:
+    """Examine, and write. A history that a power cut has damaged starts again."""
+    devices, now_s = (*disks(), *sysfs.devices(Path("/sys")), clock()), time.time()
+    kept = report.with_name("history.json")
+    try:
+        before = json.loads(kept.read_text())
+    except (FileNotFoundError, ValueError):
+        before = []
+    after = history.extended(before, history.snapshot(devices, now_s))
+    if after != before:
+        write(kept, after)
+    write(report, history.report(devices, after, now_s))
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

@@ -1,0 +1,74 @@
+"""Arrays, memory, sensors and network cards, as the kernel shows them below /sys."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from .device import Device, known
+
+# Sensors without a limit often give 0, or thousands of degrees.
+PLAUSIBLE_LIMITS_C = range(40, 150)
+
+
+def devices(sys: Path) -> tuple[Device, ...]:
+    """Return all of them."""
+    return (*_arrays(sys), *_memory(sys), *_sensors(sys), *_cards(sys))
+
+
+def _arrays(sys: Path) -> Iterator[Device]:
+    for md in sorted(sys.glob("block/md*/md")):
+        failures = ["is broken"] if _text(md / "array_state") == "broken" else []
+        if missing := _number(md / "degraded"):
+            rebuilding = ", and is rebuilding" if _text(md / "sync_action") == "recover" else ""
+            failures.append(f"lacks {missing} of its {_text(md / 'raid_disks')} disks{rebuilding}")
+        # On mirrors, mismatches also come from swap and are harmless: see md(4).
+        parity = _text(md / "level") in ("raid4", "raid5", "raid6")
+        counters = known({"mismatched sectors": _number(md / "mismatch_cnt") if parity else None})
+        gauges = known({"missing disks": missing})
+        yield Device("array", md.parent.name, counters=counters, gauges=gauges, failures=tuple(failures))
+
+
+def _memory(sys: Path) -> Iterator[Device]:
+    for controller in sorted(sys.glob("devices/system/edac/mc/mc[0-9]*")):
+        corrected, uncorrected = _number(controller / "ce_count"), _number(controller / "ue_count")
+        counters = known({"corrected errors": corrected, "uncorrected errors": uncorrected})
+        failures = ("had errors that it could not correct",) if uncorrected else ()
+        yield Device("memory", controller.name, counters=counters, failures=failures)
+
+
+def _sensors(sys: Path) -> Iterator[Device]:
+    """Yield one sensor for each chip, the one nearest to its limit: a processor has one for every core."""
+    for chip in sorted(sys.glob("class/hwmon/hwmon*")):
+        if found := list(_temperatures_c(chip)):
+            now, limit = max(found, key=lambda each: each[0] - each[1])
+            name = f"{_text(chip / 'name')} ({chip.name})"
+            yield Device("sensor", name, gauges={"temperature": now, "critical temperature": limit})
+
+
+def _temperatures_c(chip: Path) -> Iterator[tuple[int, int]]:
+    for sensor in chip.glob("temp*_input"):
+        now, limit = _number(sensor), _number(chip / sensor.name.replace("input", "crit"))
+        if now is not None and limit is not None and limit // 1000 in PLAUSIBLE_LIMITS_C:
+            yield now // 1000, limit // 1000
+
+
+def _cards(sys: Path) -> Iterator[Device]:
+    # Bridges, bonds and tunnels have no device.
+    for card in sorted(each.parent for each in sys.glob("class/net/*/device")):
+        counters = {
+            "receive errors": _number(card / "statistics/rx_errors"),
+            "transmit errors": _number(card / "statistics/tx_errors"),
+            "link losses": _number(card / "carrier_down_count"),
+        }
+        yield Device("network card", card.name, counters=known(counters))
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text().strip()
+    except OSError:
+        return ""
+
+
+def _number(path: Path) -> int | None:
+    text = _text(path)
+    return int(text) if text.isdigit() else None
