@@ -14,6 +14,7 @@ from holdfast.components.galera.service.kept import (
     NoBackupError,
     base_of,
     history_at,
+    lacks_log,
     log_from,
     reach_of,
 )
@@ -66,6 +67,13 @@ def test_a_goal_ends_before_what_it_must_not_have() -> None:
     assert [Goal("one", at=9, before=7).wants(number, 1) for number in (6, 7)] == [True, False]
     assert [Goal("one", at=9).wants(1, began) for began in (8, 9)] == [True, False]
     assert Goal("one").wants(10**9, NOON)
+
+
+def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
+    kept = (full(100, 5), log(5, 20, 140), log(30, 40, 200))
+    assert [lacks_log(kept, kept[0], Goal("one", at=at), 20) for at in (130, 170)] == [False, True]
+    assert [lacks_log(kept, kept[0], Goal("one", 130, before), 20) for before in (21, 22)] == [False, True]
+    assert not lacks_log(kept[:2], kept[0], Goal("one", at=170), 20), "nobody wrote since"
 
 
 def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:

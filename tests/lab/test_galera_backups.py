@@ -1,8 +1,9 @@
 """Galera: a table is dropped while others write, and all members go back to right before that, and forth again."""
 
 import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 
@@ -20,7 +21,7 @@ layers:
 """
 # Saves the time, again and again, and notes each that was acknowledged.
 WRITER = """
-while sleep 0.2; do
+while sleep 0.5; do
     now=$(date +%s%N)
     timeout 5 mariadb -e "INSERT INTO shop.ticks VALUES ($now)" && echo "$now" >>/root/saved
 done
@@ -37,30 +38,64 @@ def saved(cluster: LabCluster) -> set[str]:
     return {each for host in cluster.hosts for each in cluster.inside(host, "cat", "/root/saved").split()}
 
 
-def test_a_dropped_table_is_back_with_all_that_was_saved_before(tmp_path: Path, measured: Measured) -> None:
-    with lab_cluster(tmp_path, SPEC) as cluster:
-        cluster.holdfast("apply", "-y", timeout_s=400)
-        cluster.holdfast("backup", "run", "-y")
-        sql(cluster, "CREATE DATABASE shop; CREATE TABLE shop.ticks (at BIGINT PRIMARY KEY)")
-        sql(cluster, "USE shop; CREATE TABLE precious (id INT PRIMARY KEY) SELECT seq AS id FROM seq_1_to_1000")
-        for host in cluster.hosts:
-            cluster.inside(host, "systemd-run", "--quiet", "--unit=writer", "bash", "-c", WRITER)
-        time.sleep(5)
-        before = saved(cluster)
-        time.sleep(1)
-        sql(cluster, "DROP TABLE shop.precious")
-        cluster.holdfast("restore", "--before-drop", "--table", "precious", "-y", timeout_s=400)
-        assert sql(cluster, "SELECT count(*) FROM shop.precious") == "1000"
-        sql(cluster, "DROP TABLE shop.precious")
-        cluster.holdfast("restore", "--before-drop", "-y", timeout_s=400)
-        cluster.healthy()
-        assert sql(cluster, "SELECT count(*) FROM shop.precious") == "1000"
-        assert before <= set(sql(cluster, "SELECT at FROM shop.ticks").split())
-        times = sorted(int(each) / 1e9 for each in saved(cluster))
-        away_s = max(after - one for one, after in pairwise(times))
-        measured("nothing could be saved while all members went back (s)", away_s)
+def ticks(cluster: LabCluster) -> set[str]:
+    return set(sql(cluster, "SELECT at FROM shop.ticks").split())
+
+
+def make_table(cluster: LabCluster, name: str) -> None:
+    sql(cluster, f"USE shop; CREATE OR REPLACE TABLE {name} (id INT PRIMARY KEY) SELECT seq AS id FROM seq_1_to_1000")
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    """A database with one backup, to which every host keeps writing."""
+    with lab_cluster(tmp_path_factory.mktemp("gback"), SPEC) as made:
+        made.holdfast("apply", "-y", timeout_s=400)
+        sql(made, "CREATE OR REPLACE DATABASE shop; CREATE TABLE shop.ticks (at BIGINT PRIMARY KEY)")
+        made.holdfast("backup", "run", "-y")
+        for host in made.hosts:
+            made.inside(host, "systemd-run", "--quiet", "--unit=writer", "bash", "-c", WRITER)
+        yield made
+
+
+def test_a_dropped_table_comes_back_alone(shop: LabCluster) -> None:
+    make_table(shop, "single")
+    sql(shop, "DROP TABLE shop.single")
+    shop.holdfast("restore", "--before-drop", "--table", "single", "-y", timeout_s=400)
+    assert sql(shop, "SELECT count(*) FROM shop.single") == "1000"
+    assert saved(shop) <= ticks(shop)
+
+
+def test_all_members_go_back_to_before_a_drop_and_forth_again(shop: LabCluster, measured: Measured) -> None:
+    make_table(shop, "precious")
+    before = saved(shop)
+    sql(shop, "DROP TABLE shop.precious")
+    shop.holdfast("restore", "--before-drop", "-y", timeout_s=400)
+    shop.healthy()
+    assert sql(shop, "SELECT count(*) FROM shop.precious") == "1000"
+    given_up = saved(shop) - ticks(shop)
+    assert given_up
+    assert not given_up & before
+    away_s = max(after - one for one, after in pairwise(sorted(int(each) / 1e9 for each in saved(shop))))
+    measured("nothing could be saved while all members went back (s)", away_s)
+    shop.holdfast("restore", "--undo", "-y", timeout_s=400)
+    shop.healthy()
+    assert sql(shop, "SHOW TABLES IN shop LIKE 'precious'") == ""
+    assert before | given_up <= ticks(shop)
+    with measured.in_time():
         assert away_s < AWAY_S
-        cluster.holdfast("restore", "--undo", "-y", timeout_s=400)
-        cluster.healthy()
-        assert sql(cluster, "SHOW TABLES IN shop LIKE 'precious'") == ""
-        cluster.holdfast("backup", "prove", "-y", timeout_s=400)
+
+
+def test_a_restore_to_a_time_has_all_before_it_and_nothing_after(shop: LabCluster) -> None:
+    make_table(shop, "prices")
+    # The log knows whole seconds only.
+    moment = datetime.fromtimestamp(int(time.time()) + 1, UTC)
+    time.sleep(1)
+    sql(shop, "DELETE FROM shop.prices WHERE id > 1")
+    shop.holdfast("restore", "--to", moment.isoformat(), "-y", timeout_s=400)
+    shop.healthy()
+    assert sql(shop, "SELECT count(*) FROM shop.prices") == "1000"
+
+
+def test_a_backup_is_proved(shop: LabCluster) -> None:
+    assert "tables read" in shop.holdfast("backup", "prove", "-y", timeout_s=400).stderr

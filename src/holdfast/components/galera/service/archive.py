@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from .facts import Facts, facts_for_root, read_json, write_json
-from .kept import Kept, log_from, reach_of
+from .kept import Kept, covered, reach_of
 from .peers import state_of
 from .roles import archivist
 from .store import Failed, ask, everything, keep
@@ -225,12 +225,6 @@ def answer(place: str, kept: list[Kept], problem: str) -> Data:
         "gaps": gaps,
         "proven": noted().get("proofs", {}).get(place, {}).get("proven", 0),
     }
-
-
-def covered(kept: list[Kept], full: Kept) -> float:
-    """Return up to when everything can be brought back from a backup."""
-    log = log_from(kept, full, full.after)
-    return max([full.ended, *(each.begun for each in log[-1:])])
 
 
 def main(facts: Facts, verb: str, *words: str) -> None:

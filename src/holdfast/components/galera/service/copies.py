@@ -22,7 +22,7 @@ from typing import Any
 
 from .archive import hand_over, note, noted
 from .facts import COPIES, DATA, Facts, facts_for_root
-from .kept import Goal, Kept, NoBackupError, base_of, log_from
+from .kept import Goal, Kept, NoBackupError, base_of, covered, lacks_log, log_from
 from .peers import state_of
 from .roles import WRITER
 from .session import quoted
@@ -88,7 +88,10 @@ def restore(facts: Facts, folder: Path, goal: Goal, kept: tuple[Kept, ...]) -> i
         as_server("rm", "--", str(file))
         number = found["number"]
         if found["reached"]:
-            break
+            return number
+    if lacks_log(kept, base, goal, number):
+        last = moment(covered(kept, base))
+        raise Failed(f"the backups lack log before that moment: choose {last} or earlier, or after the next backup")
     return number
 
 

@@ -110,6 +110,20 @@ def log_from(kept: Iterable[Kept], base: Kept, number: int) -> tuple[Kept, ...]:
     return tuple(chosen)
 
 
+def covered(kept: Iterable[Kept], full: Kept) -> float:
+    """Return up to when everything can be brought back from a backup."""
+    log = log_from(kept, full, full.after)
+    return max([full.ended, *(each.begun for each in log[-1:])])
+
+
+def lacks_log(kept: tuple[Kept, ...], base: Kept, goal: Goal, number: int) -> bool:
+    """Tell whether a goal may include transactions after ``number``, where the log of a backup ends."""
+    if goal.before:
+        return number + 1 < goal.before
+    went_on = any(each.history == goal.history and each.after > number for each in kept)
+    return went_on and covered(kept, base) < goal.at
+
+
 def reach_of(kept: Iterable[Kept], history: str, oldest: int) -> int | None:
     """Return the transaction behind which the log of a history has to go on; None when there is no backup of it.
 

@@ -49,6 +49,9 @@ def is_begun(note: Note, *phases: str) -> bool:
 
 def prepare(facts: Facts, note: Note) -> None:
     """Get the data. Raises Failed, NoBackupError: nothing has changed then."""
+    if state_of(facts, facts.own).get("role"):
+        # The moment may lie in the last half minute, whose log is in no backup yet.
+        hand_over(facts, note["left"], anew=True)
     number = restore(facts, COPY, Goal(**note["goal"]), everything(facts)[0])
     stop(COPY)
     as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
