@@ -1,9 +1,12 @@
 """What the sessions of an engine are busy with, seen by looking again and again for some seconds."""
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from holdfast.model.watch import Output
+
+_LONGEST = 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,3 +27,9 @@ class ActivityProbe:
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Activity, ...]]
+
+
+def plain(statement: str, value: re.Pattern[str]) -> str:
+    """Return a statement without its values, which may be secrets, in one line."""
+    words = " ".join(value.sub("?", statement).split())
+    return words if len(words) <= _LONGEST else f"{words[:_LONGEST]}…"

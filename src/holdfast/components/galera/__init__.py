@@ -1,5 +1,6 @@
 """MariaDB with Galera: every member has all changes, one of them takes the writes."""
 
+from holdfast.components.galera.activity import activity
 from holdfast.components.galera.archive import back_up, give_back, inventory, open_copy, prove
 from holdfast.components.galera.build import build, declare, handover
 from holdfast.components.galera.faults import MILESTONES, faults
@@ -28,5 +29,5 @@ component = Component(
     backups=BackupTasks(inventory=inventory, back_up=back_up, prove=prove, open_copy=open_copy, give_back=give_back),
     recovery=Recovery(search=search, restore=restore),
     drills=Drills(faults=faults, milestones=MILESTONES),
-    diagnostics=Diagnostics(symptoms=SYMPTOMS),
+    diagnostics=Diagnostics(symptoms=SYMPTOMS, activity=activity),
 )

@@ -5,7 +5,7 @@ import re
 from collections import Counter
 
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
-from holdfast.model.activity import Activity, ActivityProbe
+from holdfast.model.activity import Activity, ActivityProbe, plain
 from holdfast.model.component import Context
 from holdfast.model.watch import Output
 
@@ -16,7 +16,6 @@ from pg_stat_activity where state = 'active' and backend_type = 'client backend'
 _DISK = {"WALWrite", "WALInsert"}
 _WAITS = {"IO": "the disk", "Lock": "another session's lock", "Timeout": "a pause that it asked for itself"}
 _VALUE = re.compile(r"'(?:[^']|'')*'|(?<![\w$])\d+(?:\.\d+)?")
-_LONGEST = 120
 
 
 def activity(context: Context, seconds: float) -> ActivityProbe:
@@ -30,14 +29,8 @@ def activity(context: Context, seconds: float) -> ActivityProbe:
 def read_activity(output: Output, looks: int) -> tuple[Activity, ...]:
     """Read the sessions that so many looks have seen, those that most were at first."""
     seen = [json.loads(line) for line in output.stdout.splitlines() if line.startswith("{")]
-    found = Counter((plain(each["statement"]), _waits_for(each["type"], each["event"])) for each in seen)
+    found = Counter((plain(each["statement"], _VALUE), _waits_for(each["type"], each["event"])) for each in seen)
     return tuple(Activity(*what, number / looks) for what, number in found.most_common())
-
-
-def plain(statement: str) -> str:
-    """Return a statement without its values, which may be secrets, in one line."""
-    words = " ".join(_VALUE.sub("?", statement).split())
-    return words if len(words) <= _LONGEST else f"{words[:_LONGEST]}…"
 
 
 def _waits_for(kind: str | None, event: str | None) -> str:
