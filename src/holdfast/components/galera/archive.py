@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from holdfast.components.galera.names import (
@@ -53,19 +54,20 @@ def archive_units(context: Context) -> Iterable[Part]:
         yield Unit(timer)
 
 
-def inventory(_context: Context, thorough: bool) -> Inventory:
+def inventory(context: Context, thorough: bool) -> Inventory:
     """Ask a member what all places have."""
-    return Inventory(tool("archive", "list", *(("--try",) if thorough else ())), read_inventory, timeout_s=60.0)
+    read = partial(read_inventory, context.member.component)
+    return Inventory(tool("archive", "list", *(("--try",) if thorough else ())), read, timeout_s=60.0)
 
 
-def read_inventory(output: Output) -> tuple[Backups, ...]:
+def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:
     """Read what each place has."""
     if output.exit_code:
         return ()
-    return tuple(_backups(each) for each in json.loads(output.stdout))
+    return tuple(_backups(database, each) for each in json.loads(output.stdout))
 
 
-def _backups(answer: dict[str, Any]) -> Backups:
+def _backups(database: str, answer: dict[str, Any]) -> Backups:
     made = tuple(
         Backup(
             each["id"], "full", _time(each["begun"]), _time(each["ended"]), each["data_bytes"], each["stored_bytes"]
@@ -73,7 +75,7 @@ def _backups(answer: dict[str, Any]) -> Backups:
         for each in answer["backups"]
     )
     return Backups(
-        "galera",
+        database,
         answer["place"],
         made,
         newest=_time(answer["newest"]) if made else None,

@@ -73,7 +73,8 @@ def locked(what: str) -> Iterator[None]:
 def upkeep(facts: Facts) -> None:
     """Do what is due, if this member is the one that makes the backups."""
     state = state_of(facts, facts.own)
-    if not state.get("role") or archivist(state["members"], state["writer"]) != facts.own:
+    # Without places: an apply has taken the backups out of the facts, and removes this timer at its end.
+    if not facts.places or not state.get("role") or archivist(state["members"], state["writer"]) != facts.own:
         note(at=time.time(), busy=False, places={})
         return
     places = hand_over(facts, state["cluster"])

@@ -86,7 +86,7 @@ def restore(facts: Facts, folder: Path, goal: Goal, kept: tuple[Kept, ...]) -> i
         words = {"history": goal.history, "at": goal.at, "before": goal.before}
         found = ask("log", "replay", str(file), str(folder), str(number), json.dumps(words))
         as_server("rm", "--", str(file))
-        number = found["number"]
+        number = int(found["number"])
         if found["reached"]:
             return number
     if lacks_log(kept, base, goal, number):
