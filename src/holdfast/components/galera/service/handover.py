@@ -1,8 +1,8 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Make another member the writer: galera-tool handover FACTS [HOST]
 
-First no new session comes here: they wait at the routers. Those that are open end after what they are at. Then the
-writer is another one, to which all of them go.
+First no new session comes here: they wait at the routers. A young session belongs to one request, as in PHP, and ends
+with it. One that an application keeps open is ended between two transactions. Then the writer is another one.
 """
 
 import sys
@@ -38,11 +38,12 @@ def main(facts: Facts, target: str) -> None:
     if not fit:
         sys.exit("no other member has all changes: nobody can take over")
     new = target or max(fit, key=lambda name: found[name]["position"])
-    write_json(facts.leaving, {"until_s": time.monotonic() + ROUTERS_S + 2 * DRAIN_S})
     try:
-        time.sleep(ROUTERS_S)
         session = Session()
-        busy = drain(session)
+        lasting = kept_open(session)
+        write_json(facts.leaving, {"until_s": time.monotonic() + ROUTERS_S + 2 * DRAIN_S})
+        time.sleep(ROUTERS_S)
+        busy = drain(session, lasting)
         change_writer(session, facts.own, new)
     except (SilentError, StatementError) as error:
         Path(facts.leaving).unlink(missing_ok=True)
@@ -57,14 +58,29 @@ def main(facts: Facts, target: str) -> None:
     print(f"{new} is the writer now{f'; {busy} sessions were cut off in what they were at' if busy else ''}")
 
 
-def drain(session: Session) -> int:
-    """End every session that is at nothing, until none is left or time is up; return how many are."""
+def clients(session: Session) -> dict[str, bool]:
+    """Return the number of each client's session, and whether it is at anything."""
+    return {number: busy != "0" for number, busy in map(str.split, session.ask(_SESSIONS))}
+
+
+def kept_open(session: Session) -> set[str]:
+    """Return the sessions that outlast a request. The server does not tell their age, so they are watched."""
+    found, end = set(clients(session)), time.monotonic() + DRAIN_S
+    while found and time.monotonic() < end:
+        time.sleep(PAUSE_S)
+        found &= clients(session).keys()
+    return found
+
+
+def drain(session: Session, lasting: set[str]) -> int:
+    """End ``lasting`` sessions when they are idle, and wait for the others; return how many are left at the end."""
     end = time.monotonic() + DRAIN_S
     while True:
-        found = [row.split() for row in session.ask(_SESSIONS)]
-        for number in (number for number, busy in found if busy == "0"):
+        found = clients(session)
+        idle = [number for number in lasting & found.keys() if not found[number]]
+        for number in idle:
             end_session(session, number)
-        busy = sum(busy != "0" for _, busy in found)
+        busy = len(found) - len(idle)
         if not busy or time.monotonic() > end:
             return busy
         time.sleep(PAUSE_S)
