@@ -111,6 +111,7 @@ class Fault:
     - ``hold_s``: how long it stays in force, in seconds, unless a drill says otherwise.
     - ``injections(targets, hypervisor)``: what is done. ``hypervisor`` is None where nothing is ours but SSH.
     - ``needs``: capabilities of the hypervisor it uses; none: it is done over SSH alone, and safe to do so.
+    - ``is_drill``: it is a drill by itself, though the catalogue has no code for it.
     """
 
     name: str
@@ -122,6 +123,7 @@ class Fault:
     codes: tuple[str, ...] = ()
     hold_s: float = 20.0
     needs: tuple[str, ...] = ()
+    is_drill: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,5 +22,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "nobody can read or write shared files until one is back; no file gets two versions",
             "two of the three copies of shared files are down: the last one neither reads nor writes",
             injections,
+            is_drill=True,
         ),
     )

@@ -47,16 +47,15 @@ def _called(fault: Fault, component: str, name: str, design: Design) -> Fault:
 
 
 def scenarios(design: Design) -> tuple[Scenario, ...]:
-    """Return the drills that a design allows, sorted by name: those below, and one for every other coded fault.
+    """Return the drills that a design allows, sorted by name: those below, and those of single faults.
 
     A drill whose faults need a layer that the design does not have is left out.
     """
     faults = {fault.name: fault for fault in faults_of(design)}
     planned = tuple(made for plan in SCENARIOS if (made := _bound(plan, design, faults)))
     covered = {code for plan in SCENARIOS for code in plan.codes}
-    single = (
-        _alone(fault) for fault in faults.values() if set(fault.codes) - covered and possible(fault.target, design)
-    )
+    wanted = (fault for fault in faults.values() if fault.is_drill or set(fault.codes) - covered)
+    single = (_alone(fault) for fault in wanted if possible(fault.target, design))
     return tuple(sorted((*planned, *single), key=lambda scenario: scenario.name))
 
 

@@ -9,7 +9,7 @@ _UNDER_WAY_S = 2.0
 # Faults are named by what they are done to, as a design has it (see `catalogue`), or by their code.
 SCENARIOS = (
     Scenario(
-        "leader-crash", "kill the leader's postmaster", (PlannedFault("#A1", "leader"),), codes=("A1",), fast=True
+        "leader-crash", "kill the leader's database", (PlannedFault("#A1", "leader"),), codes=("A1",), fast=True
     ),
     Scenario(
         "router-dead",
@@ -263,20 +263,20 @@ SCENARIOS = (
     ),
     Scenario(
         "crash-during-switchover",
-        "kill the leader's postmaster while the lead is being handed over",
+        "kill the leader's database while the lead is being handed over",
         (PlannedFault("#A1", "leader"),),
         codes=("I5",),
         during=SWITCHOVER,
     ),
     Scenario(
         "leader-crash-during-release",
-        "kill the leader's postmaster while a release of the application goes from host to host",
+        "kill the leader's database while a release of the application goes from host to host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
         during=RELEASE,
     ),
     Scenario(
         "leader-crash-during-apply",
-        "kill the leader's postmaster while apply mends a changed file of the application on every host",
+        "kill the leader's database while apply mends a changed file of the application on every host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
         during=APPLY,
     ),
