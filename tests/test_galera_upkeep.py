@@ -1,23 +1,31 @@
 """MariaDB's parameters as a person writes them, how a running server takes them, and what its figures bring about."""
 
+import json
 from datetime import UTC, datetime
 
 import pytest
 from ruamel.yaml import YAML
 
 import house
+from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
+from holdfast.components.galera.archive import back_up, inventory
 from holdfast.components.galera.parameters import fault_of, written
+from holdfast.components.galera.service.arbitrate import has_ended, obstacle
+from holdfast.components.galera.service.archive import answer
 from holdfast.components.galera.service.figures import page
 from holdfast.components.galera.service.reload import changes
 from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
 from holdfast.components.galera.settings import DEFAULTS, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.components.galera.symptoms import SYMPTOMS
+from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
+from holdfast.model.activity import Activity
 from holdfast.model.logs import LogLine
 from holdfast.model.parameters import Scalar
+from holdfast.model.watch import Output
 from holdfast.runner.diagnosis import diagnose
 
 
@@ -164,3 +172,40 @@ def test_a_server_that_ends_again_and_again_is_no_longer_said_to_start() -> None
     assert "4 times" in starting_words(failed)
     assert starting_words(failed_starts({"failed": 4, "begun_s": 100.0}, now_s=5000.0)).startswith("starts")
     assert failed_starts({}, now_s=10.0) == 0
+
+
+def test_statements_are_shown_without_their_values() -> None:
+    statement = r"""UPDATE t1 SET a = 'it\'s', b = "se""cret", c = 0xFF WHERE d = 'cut of"""
+    found = read_activity(Output(0, json.dumps([statement, "Updating LOCK WAIT"])), looks=2)
+    assert found == (Activity("UPDATE t1 SET a = ?, b = ?, c = ? WHERE d = ?", "another session's lock", 0.5),)
+
+
+def test_an_arbitrator_stays_only_while_its_cluster_may_run() -> None:
+    runs, waits = {"phase": "runs", "cluster": "one"}, {"phase": "ready", "cluster": "one"}
+    assert not has_ended({"one"}, {"a": runs, "b": waits})
+    assert not has_ended({"one"}, {})
+    assert has_ended({"one"}, {"b": waits})
+    assert has_ended({"before a restore"}, {"a": runs})
+    assert obstacle("c", {"a": runs})
+    assert not obstacle("c", {"a": {**runs, "arbitrators": ["c"]}})
+
+
+WITH_ARBITRATOR = """
+name: shop
+hosts: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}
+layers: {sitedb: {kind: database, engine: galera, arbitrator: c}, backup: {}}
+"""
+
+
+def test_an_arbitrator_is_one_of_the_hosts() -> None:
+    with pytest.raises(SpecError, match="d is no host of sitedb"):
+        parse(WITH_ARBITRATOR.replace("arbitrator: c", "arbitrator: d"), "cluster.yaml", lambda *_: "")
+
+
+@pytest.mark.slow
+def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_them() -> None:
+    design = make_design(parse(WITH_ARBITRATOR, "cluster.yaml", lambda *_: ""))
+    contexts = tuple(design.contexts[each] for each in design.of("sitedb"))
+    (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([answer("b", [], "")])))
+    assert found.database == "sitedb"
+    assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]

@@ -3,10 +3,13 @@
 import shutil
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import permutations, product
 from pathlib import Path
 
 import pytest
 
+from holdfast.components.galera.names import tool
 from lab.cluster import IGNORED, LabCluster, lab_cluster
 from lab.figures import Measured
 from lab.test_drills import played
@@ -24,14 +27,20 @@ promises: {rto: 10s}
 # From the last write that was acknowledged to the next one.
 KILLED_S, DARK_S = 3.0, 8.0
 STARTED_S = 60.0
-# So long one with old data is alone, ready to start.
-ALONE_S = 4.0
-# What one can suffer that leads a database. (`leader-crash` and `leader-power-off` have a test of their own.)
+BROKEN = 4
+# Sends its input through the router, as the application does.
+CLIENT = """
+. /etc/holdfast/app.env
+MYSQL_PWD=$DB_PASSWORD mariadb -h "$DB_HOST" -P "$DB_PORT" -u "$DB_USER" --ssl-ca "$DB_SSL_CA" -BN "$DB_NAME"
+"""
+TABLE = "CREATE OR REPLACE TABLE app.requests (id SERIAL PRIMARY KEY, server TEXT)"
+# As a page of PHP: it opens a session, computes, and writes. Prints the server that took it.
+REQUEST = "DO 1;\nsystem sleep 0.8\nINSERT INTO requests (server) VALUES (@@wsrep_node_name) RETURNING server;\n"
+# What one can suffer that leads a database. Four more drills have tests of their own.
 DRILLS = (
-    "cold-start",
     "crash-during-switchover",
+    "galera-empty",
     "late-leader",
-    "leader-and-standby",
     "leader-crash-during-apply",
     "leader-crash-during-release",
     "leader-deaf",
@@ -47,7 +56,6 @@ DRILLS = (
     "router-dead",
     "site-loss",
     "slow-leader",
-    "switchover",
 )
 
 
@@ -85,23 +93,119 @@ def test_the_writer_is_killed_and_then_its_host_loses_its_power(database: LabClu
             assert path["longest_gap_s"] < bound_s
 
 
-def test_after_a_power_cut_the_newest_data_start_the_cluster(database: LabCluster, measured: Measured) -> None:
-    """One has old data and comes back first: it must wait for those who went on without it."""
-    newest = writer(database)
-    old, other = (host for host in database.hosts if host != newest)
-    sql(database, newest, "CREATE TABLE holdfast_drill.late (id INT PRIMARY KEY)")
-    database.power("off", old)
-    sql(database, newest, "INSERT INTO holdfast_drill.late VALUES (1)")
-    database.power("off", newest, other)
-    database.power("on", old)
-    time.sleep(ALONE_S)
-    database.power("on", other, newest)
+def waiting(cluster: LabCluster, host: str, missing: str) -> None:
+    """Wait until `status` says that the member of a host waits for another one."""
+    until_s = time.monotonic() + STARTED_S
+    while True:
+        (member,) = [each for each in cluster.status()["members"] if each["name"] == f"galera@{host}"]
+        assert not member["role"], f"{host} serves without {missing}"
+        if f"{missing}, which does not answer" in member["reason"]:
+            return
+        assert time.monotonic() < until_s, member["reason"]
+
+
+def mark(cluster: LabCluster, host: str) -> str:
+    """Save a number that was never saved before, and return it as `marks` does."""
+    number = time.time_ns()
+    sql(cluster, host, f"CREATE OR REPLACE TABLE holdfast_drill.mark (id BIGINT PRIMARY KEY) SELECT {number} AS id")
+    return f"{number}\n"
+
+
+def marks(cluster: LabCluster, *hosts: str) -> set[str]:
+    return {sql(cluster, host, "SET wsrep_sync_wait = 1; SELECT id FROM holdfast_drill.mark") for host in hosts}
+
+
+@pytest.mark.parametrize("order", ["".join(each) for each in permutations("abc")])
+def test_after_a_power_cut_the_newest_data_start_the_cluster(
+    database: LabCluster, measured: Measured, order: str
+) -> None:
+    """Host a, which would start the cluster among equals, has old data."""
+    database.lab.power_off("a")
+    newest = mark(database, "b")
+    for host in "bc":
+        database.lab.power_off(host)
+    needed = order.replace("a", "")[-1]
+    for host in order:
+        if host == needed:
+            waiting(database, order[0], needed)
+        database.lab.power_on(host)
     measured("healthy again by itself after (s)", database.ready(STARTED_S))
-    assert [sql(database, host, "SELECT id FROM holdfast_drill.late") for host in database.hosts] == ["1\n"] * 3
-    sql(database, newest, "DROP TABLE holdfast_drill.late")
+    assert marks(database, *order) == {newest}
+
+
+def test_forcing_names_what_is_lost_and_the_member_given_up_gets_a_copy(database: LabCluster) -> None:
+    for host in database.hosts:
+        database.lab.power_off(host)
+    database.power("on", "a", "b")
+    for host in "ab":
+        waiting(database, host, "c")
+    assert "what it alone has since would be lost" in database.inside("a", *tool("force"), check=False)
+    database.inside("a", *tool("force", "c"))
+    newest = mark(database, database.leader("galera", STARTED_S))
+    database.power("on", "c")
+    database.ready()
+    assert marks(database, *database.hosts) == {newest}
 
 
 @pytest.mark.parametrize("drill", DRILLS)
 def test_a_drill_is_kept(database: LabCluster, measured: Measured, drill: str) -> None:
     database.ready()
     played(database, measured, drill)
+
+
+@pytest.mark.parametrize("drill", ["cold-start", "leader-and-standby"])
+def test_without_a_majority_it_waits_and_loses_nothing(database: LabCluster, measured: Measured, drill: str) -> None:
+    """The power stays off for longer than the promised time, and the drill has to say so."""
+    database.ready()
+    promises = played(database, measured, drill, expect=BROKEN)["promises"]
+    missed = [each["sentence"] for each in promises if each["verdict"] != "kept"]
+    assert missed == ["writes are back within the promised time"]
+
+
+def request(cluster: LabCluster, host: str) -> str:
+    return cluster.inside(host, "sh", "-c", CLIENT, stdin=REQUEST).strip()
+
+
+def test_a_switchover_fails_no_request(database: LabCluster, measured: Measured) -> None:
+    sql(database, writer(database), TABLE)
+    with database.running("switchover", "-y") as switchover, ThreadPoolExecutor() as threads:
+
+        def visit(host: str) -> list[str]:
+            found = []
+            while switchover.poll() is None:
+                found.append(request(database, host))
+            return found
+
+        servers = [server for found in threads.map(visit, database.hosts * 2) for server in found]
+    assert switchover.returncode == 0
+    assert len(set(servers)) == 2
+    measured("requests, none failed", len(servers))
+
+
+def test_with_writers_all_every_application_writes_on_its_own_host(database: LabCluster) -> None:
+    database.edit("engine: galera", "engine: galera, writers: all")
+    database.holdfast("apply", "-y")
+    database.ready()
+    sql(database, "a", TABLE)
+    assert [request(database, host) for host in database.hosts] == database.hosts
+    database.edit(", writers: all", "")
+    database.holdfast("apply", "-y")
+
+
+def test_two_servers_and_an_arbitrator_survive_the_loss_of_any_one(database: LabCluster, measured: Measured) -> None:
+    database.edit("engine: galera", "engine: galera, arbitrator: c")
+    database.holdfast("apply", "-y", timeout_s=600)
+    assert database.inside("c", "systemctl", "is-active", "mariadb", check=False) == "inactive\n"
+    for dies in (writer(database), "c"):
+        database.lab.power_off(dies)
+        cut_s = time.monotonic()
+        newest = mark(database, "b" if dies == "a" else "a")
+        measured(f"without {dies} a write took (s)", time.monotonic() - cut_s)
+        database.lab.power_on(dies)
+        database.ready()
+        assert marks(database, "a", "b") == {newest}
+    # As in a restore: the arbitrator is the last one in the cluster.
+    for verb, host in product(("stop", "start"), "ab"):
+        database.inside(host, "systemctl", verb, "mariadb")
+    database.ready()
+    assert marks(database, "a", "b") == {newest}

@@ -8,6 +8,8 @@ from holdfast.components.galera.archive import archive_units, store_of
 from holdfast.components.galera.names import (
     ACCOUNT,
     ACCOUNTS,
+    ARBITRATOR_FOLDER,
+    ARBITRATOR_UNIT,
     CHANGES_PORT,
     CONFIGURATION,
     COPY_PORT,
@@ -26,15 +28,16 @@ from holdfast.components.galera.names import (
     TLS,
     UNIT,
     USER,
+    VOTE,
     secret,
     tool,
 )
 from holdfast.components.galera.offers import sql
 from holdfast.components.galera.settings import parameters
-from holdfast.components.galera.spec import options_of
+from holdfast.components.galera.spec import is_arbitrator, options_of
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, literal, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, literal, value
 from holdfast.model.programs import digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import backup_options
@@ -45,6 +48,7 @@ PACKAGE = "galera_tool"
 MODULES = (
     "__init__",
     "accounts",
+    "arbitrate",
     "archive",
     "binlog",
     "copies",
@@ -69,8 +73,10 @@ MODULES = (
 VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 
-def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
-    """A member offers ``sql``, and talks to its peers over four ports."""
+def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
+    """A member offers ``sql``, and talks to its peers over four ports; an arbitrator needs only one of them."""
+    if host.name == options_of(layer).arbitrator:
+        return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
     return Declaration(
         offers=(
             Offer(sql(options_of(layer)), PORT),
@@ -91,16 +97,50 @@ def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     programs = package(__package__, PACKAGE, MODULES)
+    tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))
+    return (_arbitrator if is_arbitrator(context) else _server)(context, tools, digest(programs))
+
+
+def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+    service = render(
+        __package__,
+        "arbitrator.service.j2",
+        user=USER,
+        digest=version,
+        arbitrate=tool("arbitrate", VOTE),
+        folder=ARBITRATOR_FOLDER,
+        server_unit=UNIT,
+    )
+    settings = render(
+        __package__,
+        "garbd.cnf.j2",
+        cluster=context.spec.name,
+        host=context.host,
+        peers=[f"{address}:{GROUP_PORT}" for address in _servers(context).values()],
+        group_options=_group_options(context.host),
+    )
+    return (
+        Package("galera-arbitrator-4", ARBITRATOR_UNIT, masked=True),
+        Package("python3"),
+        User(USER),
+        Directory(CONFIGURATION),
+        *certificates(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
+        *tools,
+        File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
+        File(f"/etc/systemd/system/{ARBITRATOR_UNIT}", service, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
+        Unit(ARBITRATOR_UNIT),
+    )
+
+
+def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
     at_start, at_once = parameters(options_of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl", "python3")),
         *(Secret(secret(name)) for name in accounts(context)),
         Directory(CONFIGURATION),
-        *certificates(context.host.name),
-        *programs,
-        launcher("galera-tool", f"{PACKAGE}."),
-        File(FACTS, _facts(context)),
+        *certificates(context.host.name, UNIT, Effect.RELOAD),
+        *tools,
         _private(ACCOUNTS, json.dumps({name: value(secret(name)) for name in accounts(context)}) + "\n"),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
         File(
@@ -115,7 +155,8 @@ def build(context: Context) -> tuple[Part, ...]:
                 __package__,
                 "status.service.j2",
                 user=USER,
-                digest=digest(programs),
+                digest=version,
+                servers=_servers(context),
                 status=tool("status"),
                 folder=SEEN_FOLDER,
             ),
@@ -142,19 +183,45 @@ def accounts(context: Context) -> tuple[str, ...]:
     return tuple(sorted({ACCOUNT, *context.accounts}))
 
 
-def certificates(host: str) -> Iterable[Part]:
-    """Return what a member shows to clients, and by what members know each other. Both are read anew at a reload."""
+def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
+    """Return what a member shows to clients, and by what members know each other."""
     for folder, authority, own in (
         (TLS, "pki/ca.crt", f"pki/host/{host}"),
         (f"{TLS}/group", "pki/ca/sql.crt", f"pki/sql/{host}"),
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
         for name, content in {"ca.crt": authority, "host.crt": f"{own}.crt", "host.key": f"{own}.key"}.items():
-            yield _private(f"{folder}/{name}", value(content), unit=UNIT, effect=Effect.RELOAD)
+            yield _private(f"{folder}/{name}", value(content), unit, effect)
 
 
 def _private(path: str, content: str, unit: str = "", effect: Effect = Effect.NONE) -> File:
     return File(path, content, USER, USER, 0o600, unit, effect, sensitive=True)
+
+
+def _servers(context: Context) -> dict[str, str]:
+    """Return name → address of the members that keep data."""
+    return {peer.name: peer.address for peer in context.peers if peer.name != options_of(context.layer).arbitrator}
+
+
+def _group_options(host: Host) -> str:
+    """Return how a member, with data or without, talks to the others."""
+    options = {
+        "socket.ssl": "yes",
+        "socket.ssl_ca": f"{TLS}/group/ca.crt",
+        "socket.ssl_cert": f"{TLS}/group/host.crt",
+        "socket.ssl_key": f"{TLS}/group/host.key",
+        "gmcast.listen_addr": f"ssl://{host.address}:{GROUP_PORT}",
+        # Who joins a cluster that has just gone asks anew soon.
+        "pc.wait_prim_timeout": "PT15S",
+        # Any member that dies holds up all commits until the others agree that it is gone, 1.5 s after its last word.
+        "evs.keepalive_period": "PT0.25S",
+        "evs.inactive_check_period": "PT0.25S",
+        "evs.join_retrans_period": "PT0.25S",
+        "evs.suspect_timeout": "PT1.5S",
+        "evs.inactive_timeout": "PT4S",
+        "evs.install_timeout": "PT4S",
+    }
+    return ";".join(f"{name}={each}" for name, each in options.items())
 
 
 def _facts(context: Context) -> str:
@@ -163,7 +230,7 @@ def _facts(context: Context) -> str:
     options = backup_options(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
-        "members": {peer.name: peer.address for peer in context.peers},
+        "members": _servers(context),
         "port": PORT,
         "status_port": STATUS_PORT,
         "tls": TLS,
@@ -191,7 +258,7 @@ def _settings(context: Context, at_start: Mapping[str, str]) -> str:
         peers=[peer.address for peer in context.peers],
         parameters=at_start,
         port=PORT,
-        group_port=GROUP_PORT,
+        group_options=_group_options(context.host),
         changes_port=CHANGES_PORT,
         tls=TLS,
         backed_up=store_of(context) is not None,

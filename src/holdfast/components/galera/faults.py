@@ -1,6 +1,7 @@
 """What only this engine can suffer, and the steps of its failover in its own words."""
 
 from holdfast.components.galera.names import STATUS_UNIT, UNIT
+from holdfast.components.galera.spec import is_arbitrator
 from holdfast.components.injections import kill_unit, said
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
@@ -20,7 +21,7 @@ find /var/lib/mysql -mindepth 1 -delete
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name for context in contexts}
+    known = {context.host.name for context in contexts if not is_arbitrator(context)}
 
     def crash(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(kill_unit(host, UNIT) for host in targets.hosts if host in known)
@@ -47,5 +48,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "it gets a copy from another member; customers notice nothing of that",
             "all data of MariaDB on {hosts} were deleted",
             empty,
+            is_drill=True,
         ),
     )

@@ -4,7 +4,9 @@ from holdfast.model.programs import LIBRARY
 
 PORT, GROUP_PORT, CHANGES_PORT, COPY_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
 UNIT, STATUS_UNIT = "mariadb.service", "galera-status.service"
-# The system user of both.
+ARBITRATOR_UNIT, ARBITRATOR_FOLDER = "galera-arbitrator.service", "galera-arbitrator"
+VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
+# The system user of all three.
 USER = "mysql"
 # A database and its owner that are always there, for clients that are no application of the file.
 ACCOUNT = "holdfast_drill"

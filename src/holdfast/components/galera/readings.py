@@ -37,6 +37,14 @@ def _read_member(output: Output, said: dict[str, Any], force: str) -> Reading:
     return Reading(State.OK, said["role"], facts=facts)
 
 
+def read_vote(output: Output) -> Reading:
+    """Read what the arbitrator has noted of itself."""
+    why = object_in(output.stdout).get("why")
+    if output.exit_code or why is None:
+        return Reading(State.DOWN, reason="the arbitrator does not run")
+    return Reading(State.STARTING, reason=why) if why else Reading(State.OK, "arbitrator")
+
+
 # Looked after twice a minute, unless the host is very busy; backups are made once a day.
 SILENT_S, LATE_S, OLD_S = 600.0, 180.0, 30 * 3600.0
 

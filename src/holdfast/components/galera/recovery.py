@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.components.galera.names import tool
+from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.restore import Moment, NoMomentError, Search
@@ -39,6 +40,7 @@ def _moment(note: dict[str, Any]) -> Moment:
 
 def restore(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: Moment) -> tuple[Task, ...]:
     """Have one member get the data while all go on; then all stop, the writer last, and start with these data."""
+    contexts = tuple(each for each in contexts if not is_arbitrator(each))
     note = json.loads(moment.note)
     writer = next((each.host.name for each in contexts if readings[each.member].role == "writer"), "")
     note = {"host": _next_writer(contexts, readings, writer), "former": writer} | note

@@ -33,6 +33,10 @@ class GaleraOptions(Options):
         description="`all`: every application writes to the nearest server. Two that change the same row at once "
         "then get an error at COMMIT, and have to try again.",
     )
+    arbitrator: str = Field(
+        default="",
+        description="One of the layer's hosts that only votes and keeps no data, so a small server will do.",
+    )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further variables of MariaDB, by name; they win over the defaults."
     )
@@ -53,13 +57,25 @@ def options_of(layer: Layer) -> GaleraOptions:
     return layer.options if isinstance(layer.options, GaleraOptions) else GaleraOptions()
 
 
+def is_arbitrator(context: Context) -> bool:
+    """Tell whether a member only votes."""
+    return context.host.name == options_of(context.layer).arbitrator
+
+
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse two hosts, which cannot tell who is cut off, a promise that no failover keeps, and wrong parameters."""
     hosts, path = len(layer.hosts), ("layers", layer.name)
     found = []
     if hosts == LEAST_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
-        found.append(Problem((*path, "hosts"), message, "give it three hosts"))
+        found.append(Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator"))
+    arbitrator = options_of(layer).arbitrator
+    if arbitrator and arbitrator not in layer.hosts:
+        message = f"{arbitrator} is no host of {layer.name}"
+        found.append(Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}"))
+    elif arbitrator and hosts == 1:
+        message = "an arbitrator keeps no data, and there is no other host"
+        found.append(Problem((*path, "arbitrator"), message, "give the layer three hosts"))
     if hosts >= LEAST_HOSTS and spec.promises.rto_s < FAILOVER_S:
         message = (
             f"rto is {spec.promises.rto_s:g} s, but nothing is saved for up to {FAILOVER_S:g} s when a host dies"
@@ -81,7 +97,8 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
 
 def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name a database without a copy or in one zone, and one of which nobody makes backups."""
-    hosts, zones = layer.hosts, {spec.host(name).zone for name in layer.hosts}
+    hosts = layer.hosts
+    zones = {spec.host(name).zone for name in hosts if name != options_of(layer).arbitrator}
     found = []
     if len(hosts) == 1:
         what = f"{layer.name} runs on {hosts[0]} only: losing it stops all reads and writes and may lose the data"

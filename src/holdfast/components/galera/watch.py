@@ -5,6 +5,7 @@ from functools import partial
 
 from holdfast.components.galera.archive import store_of
 from holdfast.components.galera.names import (
+    ARBITRATOR_UNIT,
     ARCHIVE_UNIT,
     BACKUP_UNIT,
     NOTE,
@@ -12,18 +13,23 @@ from holdfast.components.galera.names import (
     STATUS_UNIT,
     TLS,
     UNIT,
+    VOTE,
     tool,
 )
-from holdfast.components.galera.readings import read_archive, read_member
+from holdfast.components.galera.readings import read_archive, read_member, read_vote
+from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.watch import Probe, Reading
 
+SERVING = ("writer", "replica")
 NOTED = f"""printf '{{"now": %s, "note": ' "$(date +%s)"; cat {NOTE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"""
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Ask for its state, and read what is noted of its backups."""
+    if is_arbitrator(context):
+        return (Probe("vote", ("cat", VOTE), read_vote, units=(ARBITRATOR_UNIT,)),)
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--max-time", "2", "--cacert", f"{TLS}/ca.crt", url)
     read = partial(read_member, force=" ".join(tool("force")))
@@ -35,7 +41,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Two clusters: members that serve, and do not know each other."""
-    serving = {member.host: reading.facts["members"] for member, reading in readings.items() if reading.role}
+    serving = {member.host: each.facts["members"] for member, each in readings.items() if each.role in SERVING}
     apart = sorted(
         {
             tuple(sorted((one, other)))
@@ -49,6 +55,6 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Say why a member cannot be replaced: only one that serves has all data for sure."""
-    if any(reading.role for reading in others.values()):
+    if any(reading.role in SERVING for reading in others.values()):
         return ""
     return "no other member serves, so the newest data may be on its disk alone"

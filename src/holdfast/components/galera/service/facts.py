@@ -20,7 +20,7 @@ ENDED = "/var/lib/galera-archive/ended.json"
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """``own``: this host's name. ``members``: name → address of all members, in the order of the design.
+    """``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
 
     ``port``: where clients come; ``status_port``: where members tell how they are. ``tls``: the folder of the
     certificates. ``starting``: the file in which a member that has not started yet tells its position.
