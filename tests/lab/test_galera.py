@@ -33,6 +33,7 @@ CLIENT = """
 . /etc/holdfast/app.env
 MYSQL_PWD=$DB_PASSWORD mariadb -h "$DB_HOST" -P "$DB_PORT" -u "$DB_USER" --ssl-ca "$DB_SSL_CA" -BN "$DB_NAME"
 """
+HISTORY = "SHOW STATUS LIKE 'wsrep_cluster_state_uuid'"
 TABLE = "CREATE OR REPLACE TABLE app.requests (id SERIAL PRIMARY KEY, server TEXT)"
 # As a page of PHP: it opens a session, computes, and writes. Prints the server that took it.
 REQUEST = "DO 1;\nsystem sleep 0.8\nINSERT INTO requests (server) VALUES (@@wsrep_node_name) RETURNING server;\n"
@@ -134,14 +135,18 @@ def test_after_a_power_cut_the_newest_data_start_the_cluster(
 
 
 def test_forcing_names_what_is_lost_and_the_member_given_up_gets_a_copy(database: LabCluster) -> None:
+    history = sql(database, "a", HISTORY)
     for host in database.hosts:
         database.lab.power_off(host)
     database.power("on", "a", "b")
     for host in "ab":
         waiting(database, host, "c")
     assert "what it alone has since would be lost" in database.inside("a", *tool("force"), check=False)
-    database.inside("a", *tool("force", "c"))
-    newest = mark(database, database.leader("galera", STARTED_S))
+    # Among equals a starts the cluster, so it has to hear of this from b.
+    database.inside("b", *tool("force", "c"))
+    first = database.leader("galera", STARTED_S)
+    newest = mark(database, first)
+    assert sql(database, first, HISTORY) != history, "else changes that c alone has would pass for new ones"
     database.power("on", "c")
     database.ready()
     assert marks(database, *database.hosts) == {newest}

@@ -12,6 +12,8 @@ USER = "mysql"
 DATA = Path("/var/lib/mysql")
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.
 COPIES = DATA / ".copies"
+# Whom a person has given up, for the start that is waiting now.
+FORCED = Path("/run/mysqld/forced.json")
 # Of the restore that was begun here last; root writes it, and everybody may read it.
 RESTORE = "/var/lib/galera-archive/restore.json"
 # The histories that restores which began here have ended.

@@ -9,7 +9,7 @@ import time
 from datetime import UTC, datetime
 
 from .decision import READY
-from .facts import Facts, read_facts, read_json, write_json
+from .facts import FORCED, Facts, read_facts, read_json, write_json
 from .peers import states
 
 
@@ -28,7 +28,7 @@ def main(facts: Facts, gone: list[str]) -> None:
         print(cost(name, last))
     if sorted(gone) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
-    write_json(facts.starting, read_json(facts.starting) | {"without": missing})
+    write_json(str(FORCED), {"without": missing})
     time.sleep(2)
     them = ", ".join(missing)
     print(

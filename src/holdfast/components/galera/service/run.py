@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any, NoReturn
 
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, decide, ended_by, read_note
-from .facts import DATA, RESTORE, Facts, ended_here, read_facts, read_json, write_json
+from .facts import DATA, FORCED, RESTORE, Facts, ended_here, read_facts, read_json, write_json
 from .peers import answer_of, state_from, states
 from .roles import WRITER
 
@@ -43,6 +43,7 @@ def main(facts: Facts) -> None:
     """Become the server, with the options that the decision asks for."""
     failed = failed_starts(read_json(facts.starting), time.monotonic())
     write_json(facts.starting, {"phase": BUSY, "why": starting_words(failed)})
+    FORCED.unlink(missing_ok=True)
     wait_for_data(facts)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
@@ -101,7 +102,7 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
     """Wait until the cluster runs or is to be started here; return the options for that."""
     said, said_s = "", 0.0
     while True:
-        without = frozenset(read_json(facts.starting).get("without", ()))
+        without = frozenset(read_json(str(FORCED)).get("without", ()))
         found = states(facts, facts.others)
         answers = {name: answer_of(state) for name, state in found.items()}
         answers[facts.own] = own = replace(own, without=without)
@@ -115,8 +116,10 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
             write_json(facts.ended, {"ended": sorted(own.ended | ended_by(running))})
             return donors(found)
         if decision.act == "start":
-            allow_start(anew=bool(without))
-            return ["--wsrep-new-cluster", *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if without else [])]
+            # The person may have said it on another host.
+            forced = any(each.without for each in answers.values())
+            allow_start(anew=forced)
+            return ["--wsrep-new-cluster", *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
         write_json(facts.starting, state_from(replace(own, why=decision.why)))
         time.sleep(PAUSE_S)
 
