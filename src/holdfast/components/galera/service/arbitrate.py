@@ -32,7 +32,8 @@ def has_ended(joined: set[str], found: States) -> bool:
 
 def obstacle(own: str, found: States) -> str:
     """Say why the arbitrator has no vote; "" when a server counts it."""
-    if any(own in each.get("arbitrators", ()) for each in found.values()):
+    # A server that apply has not reached yet still takes it for a member with data.
+    if any(own in (*each.get("arbitrators", ()), *each.get("members", ())) for each in found.values()):
         return ""
     return "has not joined the cluster yet" if running(found) else "waits until a server runs the cluster"
 
