@@ -81,6 +81,7 @@ class Machine:
             "look": self._look,
             "unpack": self._unpack,
             "act": self._act,
+            "retire": self._retire,
             "observe": self._observe,
             "survey": self._survey,
             "evidence": self._evidence,
@@ -137,6 +138,16 @@ class Machine:
                     return [{"event": "failed", "why": f"{part['key']} cannot be done"}]
                 self._do(member["name"], part)
         return [{"event": "answer", "answer": {}}]
+
+    def _retire(self, request: Data) -> list[Data]:
+        self.done.append(f"retire {request.get('member', self.name)}")
+        for unit, entry in list(self.ledger["units"].items()):
+            if request.get("member") in (None, entry["member"]):
+                self.running.discard(unit)
+                del self.ledger["units"][unit]
+        if "member" not in request:
+            self.files, self.kept, self.ledger = {}, {}, Machine(self.name).ledger
+        return [{"event": "answer", "answer": {"left": []}}]
 
     def _unpack(self, request: Data) -> list[Data]:
         key = f"archive:{request['path']}"

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -16,10 +17,11 @@ from holdfast.design.load import load, recipe_of, release_of, tree_of
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import PICTURE
 from holdfast.model.recipe import contents
-from holdfast.model.spec import Source, Spec
+from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.releases import Releases, packed
 from holdfast.runner.site import RunError
+from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, Vault
 from holdfast.views.svg import topology_template
 from holdfast.wire.base import Address, Wire
@@ -114,19 +116,24 @@ def open_design(file: Path) -> Design:
 def cluster_of(file: Path, design: Design, timeout_s: float = 180.0, without: Sequence[str] = ()) -> Cluster:
     """Return the cluster of a file. Raises VaultError, and UsageError for unknown hosts or when none is left."""
     known = {host.name for host in design.spec.hosts}
-    for host in without:
-        if host not in known:
-            raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
-    if known == set(without):
-        raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
     vault = Vault.beside(file)
+    layout = read_layout(vault.path.parent) if without else None
+    former = layout.names if layout else set()
+    for host in without:
+        if host not in known | former:
+            raise UsageError(f"--without {host}: no such host in {file}; known: {', '.join(sorted(known))}")
+    if known <= set(without):
+        raise UsageError(f"--without leaves out every host of {file}: no host is left to ask")
 
     async def open_wire(host: str) -> Wire:
         return await connect(address_of(file, design.spec, host))
 
+    async def reach(host: Host) -> Wire:
+        return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
+
     # Most verbs need no picture, and a plan asks for it several times.
     drawn = cache(lambda: {PICTURE: topology_template(design)})
-    return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), drawn)
+    return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), drawn, reach)
 
 
 async def stay(wire: Wire) -> None:

@@ -15,6 +15,7 @@ from holdfast.design.load import cluster_text
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.lab.owner import lab_name
 from holdfast.model.errors import UsageError
+from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.wire.client import asyncssh
 
@@ -59,6 +60,7 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     # Real servers may come next: they have other host keys, and know nothing of the lab's own key.
     for path in (_key_file(file), file.resolve().parent / FOLDER / "known_hosts.json"):
         path.unlink(missing_ok=True)
+    forget_layout(file.resolve().parent / FOLDER)
 
 
 def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:

@@ -21,6 +21,7 @@ from holdfast.design.judge import irreplaceable
 from holdfast.model.errors import UsageError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.site import RunError
+from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Address
 from holdfast.wire.ssh import HostKey, KnownKeys, shown_key
@@ -60,6 +61,8 @@ def replace(
         say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
     say(origin)
     cluster = cluster_of(file, design, timeout_s)
+    if set(known) == set(hosts):
+        forget_layout(cluster.vault.path.parent)
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
     bring_about(cluster, plan, yes, diffs=False, take_over=take_over, command=command)

@@ -188,6 +188,7 @@ VERBS = {
             "holdfast replace a b c       # all are lost: databases come from their backups",
         ),
     ),
+    "remove": Verb(CHANGE, "Take the cluster off its servers; the data stays.", ("holdfast remove",)),
     "release": Verb(
         CHANGE,
         "Put a new release of the application live, host by host.",

@@ -29,7 +29,7 @@ class Design:
     """Members, bindings, flows, order and parts of a cluster. Asks no server anything; holds no secret.
 
     ``components``: what the members of a name are. They are called like their component, or like their layer when the
-    file gives that a name of its own.
+    file gives that a name of its own. ``registry``: all components that it could have used.
     """
 
     spec: Spec
@@ -40,6 +40,7 @@ class Design:
     stages: tuple[tuple[str, ...], ...]
     contexts: Mapping[Member, Context]
     parts: Mapping[Member, tuple[Part, ...]]
+    registry: Mapping[str, Component]
 
     @property
     def members(self) -> tuple[Member, ...]:
@@ -135,7 +136,8 @@ def plain(thing: Any) -> Any:
 
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
     """Design a cluster. Raises BindError when needs and offers do not meet, ValueError for a broken component."""
-    instances = bind.place(spec, registry() if components is None else components)
+    known = registry() if components is None else components
+    instances = bind.place(spec, known)
     declarations = bind.declare(spec, instances)
     bindings = bind.bindings(spec, instances, declarations)
     flows = bind.flows(spec, declarations, bindings)
@@ -168,6 +170,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
         stages=stages,
         contexts=MappingProxyType(contexts),
         parts=MappingProxyType(parts),
+        registry=known,
     )
 
 

@@ -123,11 +123,16 @@ class Lab:
     def _record(self) -> None:
         """Leave a note of what is about to be made before anything is; refuse to change what is there."""
         note = self._place() / "lab.json"
-        if note.exists() and machine.names(self.plan.name):
-            refuse_change(self.plan.name, json.loads(note.read_text()), layout(self.plan))
+        before: dict[str, str] = {}
+        if note.exists() and (made := machine.names(self.plan.name)):
+            # A machine gets its address when it starts.
+            on = running(self.plan.name)
+            off = {f"machine {name}" for name in made if name not in on}
+            before = {what: text for what, text in json.loads(note.read_text()).items() if what not in off}
+            refuse_change(self.plan.name, before, layout(self.plan))
         self._place().mkdir(parents=True, exist_ok=True)
         draft = note.with_suffix(".tmp")
-        draft.write_text(json.dumps(layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n")
+        draft.write_text(json.dumps(before | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n")
         draft.rename(note)
 
     def _warn_of_no_resolver(self) -> None:

@@ -119,6 +119,12 @@ def refuse_change(lab: str, before: dict[str, str], now: dict[str, str]) -> None
                 f"lab {lab} was made with {what} {before[what]} and should now have {now[what]}: "
                 "run `holdfast lab down`, then `holdfast lab up`"
             )
+    for what in sorted(before.keys() - now.keys()):
+        if before[what] in now.values():
+            raise LabError(
+                f"{what} of lab {lab} runs at {before[what]}, and the file gives that address to another host: "
+                "`holdfast apply` renames a host without a new machine"
+            )
 
 
 def prefix_length(plan: LabPlan) -> int:

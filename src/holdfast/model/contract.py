@@ -21,6 +21,7 @@ from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
 from holdfast.model.watch import Probe, Reading, Watch
 
+HostCommand = Callable[[Context, Host], tuple[str, ...]]
 _AWAY = while_one_is_left("it is away")
 
 
@@ -62,6 +63,28 @@ class Leading:
     handover: Callable[[Context, str], Task] | None = None
     violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
     irreplaceable: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """What it takes to add and remove members while the others serve: `holdfast apply`, `holdfast remove`.
+
+    - ``data``: the folders in which a member keeps data. They stay when it leaves, unless they are ``disposable``:
+      of no use outside the group, and in the way when the host joins again.
+    - ``replicated``: members with data copy it from each other. They join and leave one at a time, while all others
+      are healthy. ``fixed``: the copies cannot move to other hosts.
+    - ``archives``: the places that keep its history, which no new member gets. One of them must stay.
+    - ``expel(context, host)``: the command by which a member makes the group forget a host; it may be repeated.
+    - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
+    """
+
+    data: Callable[[Context], tuple[str, ...]] = lambda _context: ()
+    disposable: bool = False
+    replicated: bool = False
+    fixed: bool = False
+    archives: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, _layer: ()
+    expel: HostCommand | None = None
+    leaves_first: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,6 +215,7 @@ class Component:
     drain_host: Callable[[Context], Drain | None] = lambda _context: None
     rules: Rules = Rules()
     leading: Leading = Leading()
+    membership: Membership = Membership()
     releases: Releases = Releases()
     backups: BackupTasks = BackupTasks()
     recovery: Recovery | None = None

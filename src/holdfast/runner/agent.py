@@ -18,6 +18,7 @@ _PARTS = ("basics", "files", "ledger", "names", "certificates", "units", "look")
 _MODULES = {
     "look": (*_PARTS, "entry"),
     "act": (*_PARTS, "packages", "act", "entry"),
+    "retire": (*_PARTS, "packages", "act", "retire", "entry"),
     "unpack": ("basics", "files", "ledger", "unpack", "entry"),
     "observe": ("basics", "observe", "entry"),
     "survey": ("basics", "observe", "units", "survey", "entry"),

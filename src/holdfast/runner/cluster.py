@@ -5,6 +5,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from holdfast.design.design import Design
@@ -19,7 +20,7 @@ from holdfast.model.parts import Effect
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, NoMomentError
 from holdfast.model.watch import Output, Reading
-from holdfast.runner import authority, builds, converge, fitting, logs, patching, remote_tasks, state
+from holdfast.runner import authority, builds, converge, fitting, logs, patching, remote_tasks, removal, state
 from holdfast.runner.builds import Build
 from holdfast.runner.causes import explained
 from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, observe, survey
@@ -30,6 +31,7 @@ from holdfast.runner.releases import Releases
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.site import RunError, Site, UnreachableError
 from holdfast.runner.state import Stamp
+from holdfast.runner.transition import Reach, Transition, forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
 
@@ -58,6 +60,7 @@ class Cluster:
     gate_timeout_s: float = 180.0
     without: frozenset[str] = frozenset()
     drawn: Callable[[], Mapping[str, str]] = dict
+    reach: Reach | None = None
 
     async def plan(self) -> Plan:
         """Return what would have to change; changes nothing, here or there.
@@ -235,6 +238,13 @@ class Cluster:
                 run.end("done")
                 await self._keep_state(site, operation.command)
 
+    async def remove(self) -> None:
+        """Take the cluster off its servers; the data stays. Raises LockedError, RunError."""
+        with recorded(self.file, "remove", self.design.digest) as run:
+            async with self._site(run, "remove") as site:
+                await removal.remove_cluster(site)
+        forget_layout(self.vault.path.parent)
+
     async def _converge(self, site: Site, plan: Plan, command: str, begin: Callable[[], None]) -> None:
         fresh = await self._plan_on(site.fleet)
         if fresh.fingerprint != plan.fingerprint:
@@ -243,7 +253,8 @@ class Cluster:
         await asyncio.to_thread(begin)
         # Before the servers get new secrets: should this computer be lost meanwhile, nobody else would have them.
         await self._keep_state(site, command)
-        await converge.apply(site, fresh)
+        keep = partial(self._keep_state, command=command)
+        await self._transition().carry_out(site, fresh, command, self._values, keep)
         if not self.vault.is_apart:
             await self._part(site, command)
 
@@ -320,11 +331,16 @@ class Cluster:
         self._refuse_foreign(host_states)
         state.refuse_stale((each.ledger["state"] for each in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
+        plan = replace(plan, moves=await self._transition().checked(fleet, host_states))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await observe(self.design, fleet, restarted)) if restarted else plan
 
-    def _values(self) -> dict[str, str]:
-        return {**self.vault.values_for(self.design, authority.now()), **self.drawn()}
+    def _transition(self) -> Transition:
+        reach = self.reach or (lambda host: self.connect(host.name))
+        return Transition.to(self.design, self.vault.path.parent, self.without, reach)
+
+    def _values(self, design: Design | None = None) -> dict[str, str]:
+        return {**self.vault.values_for(design or self.design, authority.now()), **self.drawn()}
 
     def _refuse_foreign(self, host_states: Mapping[str, HostState]) -> None:
         for host, host_state in host_states.items():
@@ -357,6 +373,7 @@ def what_changed(planned: Plan, fresh: Plan) -> str:
     old, new = set(planned.changes), set(fresh.changes)
     lines = [f"no longer needed: {_words(change)}" for change in planned.changes if change not in new]
     lines += [f"new: {_words(change)}" for change in fresh.changes if change not in old]
+    lines += [f"new: {move}" for move in fresh.moves if move not in planned.moves]
     if planned.digest != fresh.digest:
         lines.insert(0, f"the design is now {fresh.digest[:12]}, the plan was made for {planned.digest[:12]}")
     return "the plan is stale:\n" + "\n".join(f"  {line}" for line in lines)

@@ -35,8 +35,8 @@ ROUNDS = 5
 
 async def apply(site: Site, plan: Plan) -> None:
     """Make the changes of a plan. Raises RunError at the first that fails; running it again goes on from there."""
-    await _prepare(site, plan)
-    await _take_over(site, plan)
+    await prepare(site, plan)
+    await take_over(site, plan)
     await _deliver(site, plan)
     stages = stages_from_first_change(site.design, plan)
     readings = await observe_only(site, tuple(member for stage in stages for member in _members(site, stage)))
@@ -54,25 +54,25 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
 async def bring(site: Site, component: str) -> None:
     """Bring the members of one component to the design, and nothing else. Raises RunError."""
     members = _members(site, (component,))
-    changes = (each for own in (await _stage_changes(site, members)).values() for each in own)
+    changes = (each for own in (await stage_changes(site, members)).values() for each in own)
     plan = Plan(site.design.spec.name, site.design.digest, tuple(changes))
-    await _prepare(site, plan)
+    await prepare(site, plan)
     await _deliver(site, plan)
     await _apply_stage(site, (component,), await observe_only(site, members))
 
 
-async def _prepare(site: Site, plan: Plan) -> None:
+async def prepare(site: Site, plan: Plan) -> None:
     """Install all packages of a host in one go, before any engine is configured."""
     requests = _wanted(site, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
     hosts = [host for host, own in requests.items() if any(isinstance(part, Package) for _, ps in own for part in ps)]
     if hosts:
         site.say(f"installing packages on {', '.join(hosts)}")
-        await _act_on_hosts(site, {host: requests[host] for host in hosts})
+        await act_on_hosts(site, {host: requests[host] for host in hosts})
 
 
 async def _deliver(site: Site, plan: Plan) -> None:
     """Bring new releases to all hosts at once: nobody is out of use while one is on its way."""
-    await _act_on_hosts(site, _wanted(site, plan, lambda part: isinstance(part, Archive)))
+    await act_on_hosts(site, _wanted(site, plan, lambda part: isinstance(part, Archive)))
 
 
 def _wanted(site: Site, plan: Plan, chosen: Callable[[Part], bool]) -> Requests:
@@ -94,7 +94,7 @@ def _by_host(parts: Mapping[Member, list[Part]]) -> Requests:
     return found
 
 
-async def _take_over(site: Site, plan: Plan) -> None:
+async def take_over(site: Site, plan: Plan) -> None:
     """End what runs in the place of ours; that was agreed to."""
     for host, wire in site.fleet.wires.items():
         own = [each.key.removeprefix(FOREIGN) for each in plan.takeovers if each.member.host == host]
@@ -112,7 +112,7 @@ async def _apply_stage(site: Site, stage: Sequence[str], before: Mapping[Member,
     touched: dict[Member, None] = {}
     readings = dict(before)
     for _ in range(ROUNDS):
-        changes = await _stage_changes(site, members)
+        changes = await stage_changes(site, members)
         if not changes:
             await wait_for(site, touched)
             return
@@ -135,7 +135,7 @@ async def _apply_stage(site: Site, stage: Sequence[str], before: Mapping[Member,
         await wait_for(site, (member for member in touched if member not in changes))
         for member in alone:
             # What was done along with another (a leader that had to restart before its replicas) needs no more.
-            if left := (await _stage_changes(site, (member,))).get(member):
+            if left := (await stage_changes(site, (member,))).get(member):
                 await _change_alone(site, member, due(site.design, member, left))
     never = "; ".join(change.what for own in changes.values() for change in own)
     raise GateError(f"{', '.join(stage)} wants changes again and again: {never}")
@@ -145,7 +145,7 @@ def _members(site: Site, stage: Iterable[str]) -> tuple[Member, ...]:
     return tuple(member for name in stage for member in site.design.of(name) if member.host in site.fleet.wires)
 
 
-async def _stage_changes(site: Site, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
+async def stage_changes(site: Site, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
     """Look again right before acting: the plan was a forecast."""
     host_states = await _look_at(site, members)
     found = {each: member_changes(each, site.design.parts[each], host_states[each.host], {}) for each in members}
@@ -193,7 +193,7 @@ async def _do_once(
         member: [part for part in site.design.parts[member] if (member, key_of(part)) in keys and _is_quiet(part)]
         for member in first
     }
-    await _act_on_hosts(site, _by_host(parts))
+    await act_on_hosts(site, _by_host(parts))
     for member, own in first.items():
         for part in own:
             await run_once(site, member, part)
@@ -258,7 +258,7 @@ async def _change_together(
             member: [part for part in each if (isinstance(part, Step) and not part.ahead) is last]
             for member, each in parts.items()
         }
-        await _act_on_hosts(site, _by_host(own), {} if last else restarts(changes))
+        await act_on_hosts(site, _by_host(own), {} if last else restarts(changes))
 
 
 async def _change_alone(site: Site, member: Member, changes: Iterable[Change]) -> None:
@@ -269,7 +269,7 @@ async def _change_alone(site: Site, member: Member, changes: Iterable[Change]) -
         await wait_for_standbys(site, member.component, wanted)
     async with drained(site, member):
         parts = _parts_to_act(site.design, member, changes)
-        await _act_on_hosts(site, {member.host: [(member, parts)]}, restarts({member: changes}))
+        await act_on_hosts(site, {member.host: [(member, parts)]}, restarts({member: changes}))
         await wait_for(site, (member,))
     await wait_for_standbys(site, member.component, wanted)
 
@@ -308,14 +308,17 @@ async def hand_over(site: Site, member: Member) -> bool:
     component = site.design.components[member.component]
     if component.leading.handover is None or len(site.design.of(member.component)) < 2:
         return False
-    return await carry_out(site, component.leading.handover(site.design.contexts[member], ""))
+    successor = next((host for host in site.successors.get(member.component, ()) if host != member.host), "")
+    return await carry_out(site, component.leading.handover(site.design.contexts[member], successor))
 
 
-async def _act_on_hosts(
+async def act_on_hosts(
     site: Site,
     requests: Requests,
     restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
+    """Bring parts about on several hosts side by side. Raises RunError when all have ended."""
+
     async def one(host: str, members: list[tuple[Member, list[Part]]]) -> None:
         for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
             await _unpack(site, host, archive)

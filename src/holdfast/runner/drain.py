@@ -29,16 +29,36 @@ def powers(site: Site, member: Member) -> tuple[Power, ...]:
     return tuple(dict.fromkeys(found))
 
 
-@asynccontextmanager
-async def drained(site: Site, member: Member) -> AsyncIterator[None]:
-    """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
+async def take_out(site: Site, member: Member) -> None:
+    """Have all clients stop using a member. Raises RunError."""
     found = powers(site, member)
     if found:
         site.say(f"draining {member.name}")
         await asyncio.gather(*(_run(site, each.client, each.drain.out) for each in found))
         await asyncio.sleep(max(each.drain.settle_s for each in found))
+
+
+@asynccontextmanager
+async def drained(site: Site, member: Member) -> AsyncIterator[None]:
+    """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
+    await take_out(site, member)
     yield
-    await asyncio.gather(*(_run(site, each.client, each.drain.back) for each in found))
+    await asyncio.gather(*(_run(site, each.client, each.drain.back) for each in powers(site, member)))
+
+
+@asynccontextmanager
+async def servers_drained(site: Site, member: Member) -> AsyncIterator[None]:
+    """Have the servers behind a member let go of their clients for a while. Raises RunError."""
+    design = site.design
+    servers = (each.server for each in design.contexts[member].bindings if each.server.host == member.host)
+    found = (design.components[each.component].drain_host(design.contexts[each]) for each in servers)
+    drains = [drain for drain in found if drain]
+    for drain in drains:
+        await _run(site, member, drain.out)
+        await asyncio.sleep(drain.settle_s)
+    yield
+    for drain in drains:
+        await _run(site, member, drain.back)
 
 
 async def _run(site: Site, client: Member, argv: tuple[str, ...]) -> None:

@@ -48,18 +48,22 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All changes, in the order they would be made; notes; and hosts that did not answer, with the reason."""
+    """All changes, in the order they would be made; notes; and hosts that did not answer, with the reason.
+
+    ``moves``: how members join and leave on the way, in words.
+    """
 
     cluster: str
     digest: str
     changes: tuple[Change, ...]
     notes: tuple[str, ...] = ()
     unreachable: Mapping[str, str] = field(default_factory=dict)
+    moves: tuple[str, ...] = ()
 
     @property
     def empty(self) -> bool:
         """Whether nothing has to change."""
-        return not self.changes
+        return not self.changes and not self.moves
 
     @property
     def takeovers(self) -> tuple[Change, ...]:
@@ -75,7 +79,7 @@ class Plan:
         """
         left = (each for each in self.changes if not each.key.startswith("once:"))
         changes = [each.as_json() | ({"what": ""} if each.key.startswith("step:") else {}) for each in left]
-        return sha256(json.dumps(changes, sort_keys=True).encode()).hexdigest()
+        return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 
     def as_json(self) -> dict[str, Any]:
         """Return the plan as stable JSON data (``schema_version`` 1); the form in which it is saved."""
@@ -85,6 +89,7 @@ class Plan:
             "digest": self.digest,
             "fingerprint": self.fingerprint,
             "changes": [change.as_json() for change in self.changes],
+            "moves": list(self.moves),
             "notes": list(self.notes),
             "unreachable": dict(self.unreachable),
         }
@@ -271,7 +276,8 @@ def saved_plan(data: Mapping[str, Any]) -> Plan:
         )
         for each in data["changes"]
     )
-    return Plan(data["cluster"], data["digest"], changes, tuple(data["notes"]), data["unreachable"])
+    moves = tuple(data.get("moves", ()))
+    return Plan(data["cluster"], data["digest"], changes, tuple(data["notes"]), data["unreachable"], moves)
 
 
 def with_roles(plan: Plan, design: Design, readings: Mapping[Member, Reading]) -> Plan:

@@ -29,7 +29,8 @@ class Site:
     """A cluster being worked on.
 
     ``packed``: the file with a content of releases. ``gate_timeout_s``: how long a changed member may take to
-    become healthy. ``hidden``: what must never be told, with its name.
+    become healthy. ``hidden``: what must never be told, with its name. ``successors``: by component, the hosts that
+    may get its lead, the best first; by default the engine chooses.
     """
 
     design: Design
@@ -40,6 +41,7 @@ class Site:
     tell: Callable[[Event], None]
     gate_timeout_s: float = 180.0
     hidden: Mapping[str, str] = field(default_factory=dict)
+    successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def say(self, text: str, **facts: str | float) -> None:
         """Tell one event in words."""

@@ -35,13 +35,14 @@ from holdfast.wire.base import Wire
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 STAMP = "state.json"
+LAYOUT = "layout.json"
 # The one file that names all others.
 CURRENT = "current"
 RELEASES = "releases"
 # So many of the last runs come along with their plans and journals.
 RUNS = 200
 _NONCE_BYTES = 12
-_TOP = ("vault.json", "known_hosts.json", "ca.crt", STAMP)
+_TOP = ("vault.json", "known_hosts.json", "ca.crt", LAYOUT, STAMP)
 
 
 class NoStateError(RunError):
@@ -205,13 +206,17 @@ async def _open_copy(files: Mapping[str, bytes], key: str, folder: Path) -> Stam
         return files[name]
 
     # All servers are new ones: the host keys of those before would keep everybody out.
-    return await _open(read, files, key, folder, without="known_hosts.json")
+    return await _open(read, files, key, folder, without=("known_hosts.json", LAYOUT))
 
 
 async def _open(
-    read: Callable[[str], Awaitable[bytes]], names: Iterable[str], key: str, folder: Path, without: str = ""
+    read: Callable[[str], Awaitable[bytes]],
+    names: Iterable[str],
+    key: str,
+    folder: Path,
+    without: tuple[str, ...] = (),
 ) -> Stamp:
-    """Put a state into an operator's folder, but for one file of it. Raises RunError when the folder's is newer."""
+    """Put a state into an operator's folder, but for some files. Raises RunError when the folder's is newer."""
     with _unpacked(unseal(key, await read(CURRENT)), folder) as fresh:
         stamp = read_stamp(fresh)
         if read_stamp(folder).number > stamp.number:
@@ -220,7 +225,7 @@ async def _open(
         for release in sorted({*names} - {CURRENT, *_names(folder / RELEASES)}):
             (fresh / RELEASES / release).write_bytes(unseal(key, await read(release)))
         # The stamp last: a folder that got only a part must still count as stale.
-        files = (each for each in fresh.rglob("*") if each.is_file() and each.name != without)
+        files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in without)
         _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
     return stamp
 

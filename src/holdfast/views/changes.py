@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from rich.console import RenderableType
 from rich.text import Text
 
+from holdfast.design.design import Design
+from holdfast.design.layout import data_of
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
@@ -18,6 +20,7 @@ from holdfast.views.words import clean, counted, listed
 
 # So many additions of one member are still listed; more are counted.
 _LISTED_MAX = 2
+_TWICE = "Members that stay may restart one at a time, leaders after a switchover, each time their peers change."
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
@@ -38,6 +41,9 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
     if blocks:
         title = say((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
         lines += [title, BLANK, *_bodies(blocks, diffs), BLANK]
+    if plan.moves:
+        moves = (say(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
+        lines += [say(("Hosts change in this order:", "bold")), *moves, say((_TWICE, "dim"), indent=2), BLANK]
     lines += [say((f"note: {clean(note)}", "cyan"), hang=6) for note in plan.notes]
     lines += [_unreachable(host, reason) for host, reason in sorted(plan.unreachable.items())]
     return Page((*lines, Line(summary(plan))))
@@ -51,6 +57,24 @@ def step_lines(step: Task | Plan | Restart | Fit | Patch) -> RenderableType:
     if step.interrupts:
         cost = (f"interrupts: {step.interrupts}", EFFECTS[Effect.RESTART])
     return Page((say((step.what, "bold"), hang=2), say(step.why, indent=2), say(cost, indent=2)))
+
+
+def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
+    """Return what becomes of a cluster that is taken off its servers, and where its data stays."""
+    hosts = [host.name for host in design.spec.hosts if host.name not in without]
+    places: dict[tuple[str, str], list[str]] = {}
+    for member in design.members:
+        for folder in data_of(design, member):
+            places.setdefault((member.component, folder), []).append(member.host)
+    rows = [(Text(name, "bold"), Text(folder), Text(f"on {listed(own)}")) for (name, folder), own in places.items()]
+    return Page(
+        (
+            say((f"{design.spec.name} stops serving, and is removed from {listed(hosts)}.", "bold red")),
+            say("Its firewall, configuration, releases and keys go. Files that it had replaced come back."),
+            say("Packages, users and backups outside the cluster stay, and so does this data:"),
+            *columns(rows, indent=2),
+        )
+    )
 
 
 def blocks_of(plan: Plan, verbose: bool = False) -> tuple[Block, ...]:

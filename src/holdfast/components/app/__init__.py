@@ -6,9 +6,9 @@ from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
 from holdfast.components.app.foresee import foresee
 from holdfast.components.app.recipes import recipe
-from holdfast.components.app.spec import AppOptions, files, source
+from holdfast.components.app.spec import AppOptions, files, source, state
 from holdfast.components.app.watch import probes
-from holdfast.model.contract import Component, Drills, Releases, Rules
+from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
 from holdfast.model.outage import while_one_is_left
 
 component = Component(
@@ -21,6 +21,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=lambda context: (state(context.layer),)),
     rules=Rules(check=check, foresee=foresee, files=files, outage=while_one_is_left("no application answers")),
     releases=Releases(source=source, recipe=recipe, prepared=prepared, command=command),
     drills=Drills(faults=faults),

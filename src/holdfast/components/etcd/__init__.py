@@ -1,11 +1,11 @@
 """etcd: the small consistent store in which the database's leader lock lives."""
 
-from holdfast.components.etcd.build import build, declare
+from holdfast.components.etcd.build import build, data_folder, declare, expel
 from holdfast.components.etcd.faults import faults
 from holdfast.components.etcd.spec import check, foresee, outage, place
 from holdfast.components.etcd.symptoms import SYMPTOMS
 from holdfast.components.etcd.watch import irreplaceable, probes, violations
-from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Rules
+from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
 component = Component(
     name="etcd",
@@ -16,6 +16,12 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(
+        data=lambda context: (data_folder(context),),
+        disposable=True,
+        replicated=True,
+        expel=expel,
+    ),
     rules=Rules(check=check, foresee=foresee, outage=outage),
     # Restarted last: every restart of a leader costs an election, so there is one and not three.
     leading=Leading(roles=("leader",), violations=violations, irreplaceable=irreplaceable),

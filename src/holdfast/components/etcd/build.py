@@ -13,6 +13,7 @@ UNIT = "etcd.service"
 TLS = "/etc/etcd/tls"
 START = "/usr/local/lib/holdfast/etcd-start"
 STOP = "/usr/local/lib/holdfast/etcd-stop"
+MEMBERS = "/usr/local/lib/holdfast/etcd-members"
 TERMS = DcsTerms(protocol="etcd3", client_package="python3-etcd", gateway="/v3")
 
 
@@ -38,6 +39,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory("/usr/local/lib/holdfast"),
         *dcs_client(),
         File(START, program(__package__, "start"), mode=0o755),
+        File(MEMBERS, program(__package__, "members"), mode=0o755),
         File(STOP, program(__package__, "stop"), mode=0o755),
         File(f"/etc/systemd/system/{UNIT}.d/holdfast.conf", _drop_in(context), unit=UNIT, effect=Effect.RESTART),
         File("/etc/profile.d/holdfast-etcd.sh", _operator_environment()),
@@ -82,6 +84,11 @@ def data_folder(context: Context) -> str:
     return f"/var/lib/etcd/{context.spec.name}"
 
 
+def expel(context: Context, host: Host) -> tuple[str, ...]:
+    """Return the command that takes a host off the member list."""
+    return (MEMBERS, "remove", _client_url(context.host), _peer_url(host))
+
+
 def _peer_url(host: Host) -> str:
     return f"https://{host.address}:{PEER_PORT}"
 
@@ -96,6 +103,7 @@ def _drop_in(context: Context) -> str:
         "etcd.service.j2",
         start=START,
         stop=STOP,
+        members=MEMBERS,
         data=data_folder(context),
         name=context.host.name,
         peer_url=_peer_url(context.host),

@@ -17,6 +17,8 @@ def read_etcd(output: Output) -> Reading:
     health, status = answers[0], answers[1] if len(answers) > 1 else {}
     role = _role(status)
     facts = _facts(status)
+    if status.get("isLearner"):
+        return Reading(State.STARTING, "learner", "has no vote until it has caught up", facts)
     if health.get("health") != "true":
         return Reading(State.DOWN, role, f"no quorum: {health.get('reason') or 'no leader answers'}", facts)
     if errors := status.get("errors"):

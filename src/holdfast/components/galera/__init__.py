@@ -8,7 +8,7 @@ from holdfast.components.galera.recovery import restore, search
 from holdfast.components.galera.spec import GaleraOptions, check, foresee, outage
 from holdfast.components.galera.symptoms import SYMPTOMS
 from holdfast.components.galera.watch import irreplaceable, probes, violations
-from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills, Leading, Recovery, Rules
+from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
 component = Component(
     name="galera",
@@ -18,6 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=lambda _context: ("/var/lib/mysql",), replicated=True),
     rules=Rules(check=check, foresee=foresee, outage=outage),
     leading=Leading(
         roles=("writer",),

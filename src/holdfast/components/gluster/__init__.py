@@ -1,10 +1,10 @@
 """GlusterFS: a folder that is the same on all hosts of an application, kept by three of them."""
 
-from holdfast.components.gluster.build import build, declare, place
+from holdfast.components.gluster.build import build, data, declare, place
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.spec import FolderOptions, check, foresee, outage
 from holdfast.components.gluster.watch import irreplaceable, probes
-from holdfast.model.contract import Component, Drills, Leading, Rules
+from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
     name="gluster",
@@ -16,6 +16,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=data, replicated=True, fixed=True),
     rules=Rules(check=check, foresee=foresee, outage=outage),
     leading=Leading(irreplaceable=irreplaceable),
     drills=Drills(faults=faults),

@@ -139,3 +139,8 @@ def _folders(context: Context) -> Iterator[Part]:
             path = own_part(context.layer.name, site)
             words = (PROGRAM, "folder", path, str(owner(site)))
             yield Step(f"the shared folder of {site.name}", words, ("test", "-d", path), timeout_s=MADE_WITHIN_S)
+
+
+def data(context: Context) -> tuple[str, ...]:
+    """Return the folder with this host's copy of the files, if it keeps one."""
+    return (f"{COPIES}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()

@@ -4,7 +4,7 @@ from holdfast.components.keepalived.build import build, declare, drain_host, out
 from holdfast.components.keepalived.faults import MILESTONES, faults
 from holdfast.components.keepalived.symptoms import SYMPTOMS
 from holdfast.components.keepalived.watch import probes, violations
-from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Rules
+from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
 # No handover: a restart sends priority 0 first, and another host takes the address at once. The holder
 # still comes last, so that the address moves once and not with every host.
@@ -16,6 +16,7 @@ component = Component(
     build=build,
     probes=probes,
     drain_host=drain_host,
+    membership=Membership(leaves_first=True),
     rules=Rules(outage=outage),
     leading=Leading(roles=("holder",), violations=violations),
     drills=Drills(faults=faults, milestones=MILESTONES),

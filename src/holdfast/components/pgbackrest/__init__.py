@@ -1,13 +1,13 @@
 """pgBackRest: backups of every database, and its log, in several places at once."""
 
-from holdfast.components.pgbackrest.build import build, declare
+from holdfast.components.pgbackrest.build import build, data, declare
 from holdfast.components.pgbackrest.faults import faults
 from holdfast.components.pgbackrest.inventory import inventory
-from holdfast.components.pgbackrest.spec import check, files, foresee, place
+from holdfast.components.pgbackrest.spec import check, files, foresee, place, places
 from holdfast.components.pgbackrest.state import state_copies
 from holdfast.components.pgbackrest.tasks import back_up, give_back, open_copy, prove
 from holdfast.components.pgbackrest.watch import probes
-from holdfast.model.contract import BackupTasks, Component, Drills, Rules
+from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 from holdfast.model.storage import BackupOptions
 
 component = Component(
@@ -22,6 +22,7 @@ component = Component(
     build=build,
     probes=probes,
     rules=Rules(check=check, foresee=foresee, files=files, not_in_lab=("to",)),
+    membership=Membership(data=data, archives=places),
     backups=BackupTasks(
         inventory=inventory,
         back_up=back_up,

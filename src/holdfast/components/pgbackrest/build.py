@@ -17,6 +17,7 @@ from holdfast.model.terms import ArchiveTerms
 PORT = 8432
 SERVER, UPKEEP, TIMER = "pgbackrest-server.service", "pgbackrest-upkeep.service", "pgbackrest-upkeep.timer"
 REFILL, REFILL_PATH = "pgbackrest-refill.service", "pgbackrest-refill.path"
+REPOSITORY = "/var/lib/pgbackrest"
 FOLDER = "/etc/pgbackrest"
 TLS = f"{FOLDER}/tls"
 # How a host sees its own databases, with all repositories; and its own repository, with all databases.
@@ -237,3 +238,9 @@ def _units(context: Context, user: str) -> Iterable[Part]:
         yield File(f"/etc/systemd/system/{UPKEEP}", upkeep)
         yield File(f"/etc/systemd/system/{TIMER}", timer, unit=TIMER, effect=Effect.RESTART)
         yield Unit(TIMER)
+
+
+def data(context: Context) -> tuple[str, ...]:
+    """Return the folder of this host's repository, if it has one."""
+    keeps = any(each.host == context.host.name for each in repositories(context.spec, context.layer))
+    return (REPOSITORY,) if keeps and logged_hosts(context.spec) else ()

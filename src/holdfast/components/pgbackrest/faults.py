@@ -3,14 +3,13 @@
 from collections.abc import Callable
 
 from holdfast.components.injections import said, swap_file
-from holdfast.components.pgbackrest.build import OWN
+from holdfast.components.pgbackrest.build import OWN, REPOSITORY
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.quoting import shell
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 
-REPOSITORY = "/var/lib/pgbackrest"
 _ORDERS = "orders go on, and nothing acknowledged is lost; the log that was missed is handed over later"
 # A file in the place of the directory: whoever wants to write there is refused at once.
 _AWAY = """

@@ -17,6 +17,11 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(sorted({*logged_hosts(spec), *(each.host for each in repositories(spec, layer) if each.host)}))
 
 
+def places(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return where backups are kept, in the cluster and elsewhere."""
+    return tuple(each.place for each in repositories(spec, layer))
+
+
 def served(spec: Spec, layer: Layer, host: str) -> tuple[Repository, ...]:
     """Return the repositories that a host makes backups for."""
     return storage.served(spec, layer, host, logged_hosts(spec))

@@ -3,11 +3,12 @@
 from holdfast.components.postgres.activity import activity
 from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
+from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.operations import handover, restore, search
 from holdfast.components.postgres.spec import PostgresOptions, check, foresee, outage
 from holdfast.components.postgres.symptoms import SYMPTOMS
 from holdfast.components.postgres.watch import irreplaceable, probes, violations, watches
-from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Recovery, Rules
+from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
 component = Component(
     name="postgres",
@@ -19,6 +20,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=lambda context: (own_names(context).data,), replicated=True),
     rules=Rules(check=check, foresee=foresee, outage=outage),
     leading=Leading(
         roles=("leader",),

@@ -1,12 +1,12 @@
 """Prometheus: metrics of every host and engine, and alerts that reach people."""
 
 from holdfast.components.prometheus.alert_commands import alert_commands
-from holdfast.components.prometheus.build import build, declare
+from holdfast.components.prometheus.build import build, data, declare
 from holdfast.components.prometheus.members import drain_host, look_after
-from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, foresee, place
+from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, foresee, place, servers
 from holdfast.components.prometheus.symptoms import SYMPTOMS
 from holdfast.components.prometheus.watch import probes
-from holdfast.model.contract import Component, Diagnostics, Monitoring, Rules
+from holdfast.model.contract import Component, Diagnostics, Membership, Monitoring, Rules
 
 component = Component(
     name="prometheus",
@@ -21,6 +21,7 @@ component = Component(
     probes=probes,
     drain_host=drain_host,
     rules=Rules(check=check, foresee=foresee, files=files, examine=examine, not_in_lab=("alerts", "heartbeat")),
+    membership=Membership(data=data, archives=servers),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(look_after=look_after, alert_commands=alert_commands),
 )

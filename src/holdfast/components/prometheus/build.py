@@ -138,3 +138,8 @@ def _alertmanager(context: Context) -> Iterable[Part]:
     before = put_aside(ALERTS, "prometheus", TOLD, "proto: |unexpected EOF|snapshot", "nflog", "silences")
     yield from _unit(ALERTS, arguments, before)
     yield Unit(ALERTS, verify=("amtool", "check-config", config))
+
+
+def data(context: Context) -> tuple[str, ...]:
+    """Return the folder of the metrics, if this host keeps them."""
+    return (FIGURES,) if context.host.name in servers(context.spec, context.layer) else ()

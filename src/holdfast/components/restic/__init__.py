@@ -1,11 +1,11 @@
 """restic: the files of applications, in the places that keep the backups of databases."""
 
-from holdfast.components.restic.build import build, declare
+from holdfast.components.restic.build import build, data, declare
 from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.spec import place
 from holdfast.components.restic.tasks import back_up, bring_back
 from holdfast.components.restic.watch import probes
-from holdfast.model.contract import BackupTasks, Component
+from holdfast.model.contract import BackupTasks, Component, Membership
 
 component = Component(
     name="restic",
@@ -16,5 +16,6 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=data),
     backups=BackupTasks(inventory=inventory, back_up=back_up, bring_back=bring_back),
 )

@@ -177,3 +177,9 @@ def _units() -> Iterable[Part]:
         yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK))
     yield File(f"{UNITS}/{TIMER}", render(__package__, f"{TIMER}.j2"), unit=TIMER, effect=Effect.RESTART)
     yield Unit(TIMER)
+
+
+def data(context: Context) -> tuple[str, ...]:
+    """Return the folder of this host's repository, if it has one."""
+    keeps = any(each.host == context.host.name for each in repositories(context.spec, context.layer))
+    return (KEPT,) if keeps else ()

@@ -1,10 +1,10 @@
 """The cache: one primary, replicas, and sentinels that agree on who leads."""
 
-from holdfast.components.valkey.build import build, declare, handover, place
+from holdfast.components.valkey.build import build, data, declare, handover, place
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.spec import ValkeyOptions, check, foresee, outage
 from holdfast.components.valkey.watch import irreplaceable, probes, violations, watches
-from holdfast.model.contract import Component, Drills, Leading, Rules
+from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
     name="valkey",
@@ -17,6 +17,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=data, replicated=True),
     rules=Rules(check=check, foresee=foresee, outage=outage),
     leading=Leading(roles=("primary",), handover=handover, violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),

@@ -146,7 +146,7 @@ def _sentinel(context: Context) -> tuple[Part, ...]:
         File(warned, _warned(context), mode=0o755),
         _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(names)),
         _private(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
-        _drop_in(names, unit, "sentinel.service.j2"),
+        _drop_in(names, unit, "sentinel.service.j2", peers=[peer.address for peer in context.peers]),
         Unit(unit),
     )
 
@@ -161,8 +161,8 @@ def _private(path: str, template: str, unit: str, effect: Effect, **values: obje
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
 
 
-def _drop_in(names: Names, unit: str, template: str) -> File:
-    content = render(__package__, template, names=names)
+def _drop_in(names: Names, unit: str, template: str, **values: object) -> File:
+    content = render(__package__, template, names=names, **values)
     return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", content, unit=unit, effect=Effect.RESTART)
 
 
@@ -182,3 +182,8 @@ def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:
         )
         for file, source in contents.items()
     )
+
+
+def data(context: Context) -> tuple[str, ...]:
+    """Return the folder of the server; a host with a sentinel only has no data."""
+    return (names_of(context.layer).state,) if context.host.name in context.layer.hosts else ()

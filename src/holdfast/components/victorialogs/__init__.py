@@ -1,10 +1,10 @@
 """VictoriaLogs: the log lines of all hosts, on two servers that each have everything."""
 
-from holdfast.components.victorialogs.build import build, declare
+from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare
 from holdfast.components.victorialogs.search import log_search
 from holdfast.components.victorialogs.spec import LogsOptions, foresee, servers
 from holdfast.components.victorialogs.watch import probes
-from holdfast.model.contract import Component, Monitoring, Rules
+from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(
     name="victorialogs",
@@ -17,6 +17,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
+    membership=Membership(data=lambda _context: (DAYS, ARCHIVE), archives=servers),
     rules=Rules(foresee=foresee),
     monitoring=Monitoring(log_search=log_search),
 )

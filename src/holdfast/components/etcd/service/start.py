@@ -28,6 +28,8 @@ JOURNAL = ("journalctl", "--unit=etcd.service", "--output=cat", "--quiet", "--no
 # It has just ended: its last words are not older, nor than its data.
 JUST_S = 20.0
 ANSWER_S = 3.0
+# The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
+SETTLED_S = 15.0
 # What a member says that is not there, or not well.
 TROUBLE = (*dcs.TROUBLE, KeyError)
 # What it says of damaged data as it ends. On a full disk it panics, too, and is well when there is room.
@@ -106,6 +108,18 @@ def put_aside(cluster: Cluster, data: Path) -> None:
     print(f"{data} is damaged: put aside as {kept}")
 
 
+def add(cluster: Cluster, url: str, entry: Entry) -> list[Entry]:
+    """Add a member and return all. One more than before is a learner: a failed start must not cost the quorum."""
+    until = time.monotonic() + SETTLED_S
+    while True:
+        try:
+            return list(cluster.ask(url, "add", entry)["members"])
+        except TROUBLE:
+            if time.monotonic() > until:
+                raise
+            time.sleep(0.5)
+
+
 def join(cluster: Cluster, name: str, peer_url: str) -> None:
     """Have the others know this member as a new one, if they form a cluster already."""
     found = cluster.members()
@@ -119,7 +133,7 @@ def join(cluster: Cluster, name: str, peer_url: str) -> None:
     if action == "replace":
         cluster.ask(url, "remove", {"ID": own["ID"]})
     if action in ("join", "replace"):
-        members = cluster.ask(url, "add", {"peerURLs": [peer_url]})["members"]
+        members = add(cluster, url, {"peerURLs": [peer_url], "isLearner": action == "join"})
     known = initial_cluster(members, name, peer_url)
     ENVIRONMENT.write_text(f"ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER={known}\n")
 

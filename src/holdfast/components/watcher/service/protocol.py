@@ -39,6 +39,8 @@ def decide(me: Self, view: View, fence: Fence | None, observed: Observed) -> Dec
     if fence:
         return _fenced(me, view, fence, observed)
     if (own := view.promises.get(me.name, NOBODY)).about:
+        if own.about not in me.hosts:
+            return _take_down(me, Fence(own.about, own.under), own, f"{own.about} has left the database", ())
         # A promise without a fence: the file that holds the fence was lost. Keep the word.
         return Decision("fence", f"a promise to fence {own.about} stands without a fence", None, own.about, own.under)
     if view.lead is None:

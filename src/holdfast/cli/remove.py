@@ -1,0 +1,28 @@
+"""The verb that takes a cluster off its servers."""
+
+import asyncio
+
+from holdfast.cli.changes import refuse_silence
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
+from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.runner.site import RunError
+from holdfast.views.changes import removal_lines
+
+
+def remove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, without: WithoutOption = None) -> None:
+    """Take the cluster off its servers: all services stop, and Holdfast's files and keys are removed.
+
+    Databases, uploads and backups stay on the disks; the command says where. Packages and users stay too.
+    """
+    design = open_design(file)
+    cluster = cluster_of(file, design, without=without or ())
+    plan = asyncio.run(cluster.plan())
+    refuse_silence(plan, "nothing was removed; --without leaves a host out")
+    if plan.moves:
+        raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
+    show(removal_lines(design, cluster.without))
+    confirm(f"Stop cluster {design.spec.name} and remove it from its servers?", yes)
+    with under_way("holdfast remove goes on from there, holdfast apply starts the cluster again"):
+        asyncio.run(cluster.remove())
+    say(f"done: cluster {design.spec.name} is off its servers")
+    say(f"Keep {cluster.vault.path.parent}: it has the passwords of the data and the key of the backups")

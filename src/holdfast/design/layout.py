@@ -1,0 +1,81 @@
+"""Layout: what runs where. It is kept from one apply to the next, because the file only says what is wanted."""
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from holdfast.design.design import Design
+from holdfast.model.member import Member
+from holdfast.model.spec import Host
+
+# Names of hosts or other places, by layer or by component.
+Places = Mapping[str, tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The hosts of a cluster, and those of its ``layers`` and its components (``members``).
+
+    ``copies`` and ``archives``: where components keep their data; see `Membership`. ``unsettled``: members that an
+    unfinished apply was adding or removing. Nothing may rely on them.
+    """
+
+    hosts: tuple[Host, ...]
+    layers: Places
+    members: Places
+    copies: Places
+    archives: Places
+    unsettled: frozenset[Member] = frozenset()
+
+    @property
+    def names(self) -> set[str]:
+        """The names of its hosts, and of those that an unfinished apply has just removed."""
+        return {host.name for host in self.hosts} | {member.host for member in self.unsettled}
+
+    def settled_copies(self, component: str) -> tuple[str, ...]:
+        """Return the hosts that have all data of a component for sure."""
+        return tuple(host for host in self.copies.get(component, ()) if Member(component, host) not in self.unsettled)
+
+    def beyond(self, other: "Layout") -> frozenset[Member]:
+        """Return the members that the other layout lacks, or has without a copy of the data."""
+        return frozenset(
+            Member(component, host)
+            for own, others in ((self.members, other.members), (self.copies, other.copies))
+            for component, hosts in own.items()
+            for host in hosts
+            if host not in others.get(component, ())
+        )
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the layout as plain data."""
+        return asdict(self) | {"unsettled": [asdict(member) for member in sorted(self.unsettled)]}
+
+
+def saved_layout(data: Mapping[str, Any]) -> Layout:
+    """Return a layout from its plain data. Raises KeyError, TypeError or AttributeError when that is none."""
+
+    def places(key: str) -> Places:
+        return {name: tuple(each) for name, each in data[key].items()}
+
+    hosts = tuple(Host(**each) for each in data["hosts"])
+    unsettled = frozenset(Member(**each) for each in data["unsettled"])
+    return Layout(hosts, places("layers"), places("members"), places("copies"), places("archives"), unsettled)
+
+
+def layout_of(design: Design) -> Layout:
+    """Return the layout of a cluster that is as a design wants it."""
+    members, copies, archives = {}, {}, {}
+    for name, engine in design.components.items():
+        own = design.of(name)
+        members[name] = tuple(member.host for member in own)
+        if engine.membership.replicated:
+            copies[name] = tuple(member.host for member in own if data_of(design, member))
+        if places := engine.membership.archives(design.spec, design.contexts[own[0]].layer):
+            archives[name] = places
+    layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
+    return Layout(design.spec.hosts, layers, members, copies, archives)
+
+
+def data_of(design: Design, member: Member) -> tuple[str, ...]:
+    """Return the folders in which a member keeps data."""
+    return design.components[member.component].membership.data(design.contexts[member])

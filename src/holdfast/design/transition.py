@@ -1,0 +1,267 @@
+"""Transition: the designs that a running cluster passes through when members change hosts. Pure.
+
+The cluster first grows to all old and new members, and then shrinks by a minority at a time. Only members that cannot
+wait leave before it grows: those of a dead host, and those whose name or address a new member needs.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from holdfast.design.bind import called
+from holdfast.design.design import Design, make_design
+from holdfast.design.layout import Layout, Places, data_of, layout_of
+from holdfast.model.member import Member
+from holdfast.model.spec import Host, Layer
+
+# The smallest group that outvotes one of its members.
+QUORUM_FROM = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Phase:
+    """From one design to the next: ``leaving`` members stop, ``released`` hosts are cleared, ``joining`` ones start.
+
+    ``start``: the layout that it begins with. ``before``: a design that has all members of that layout.
+    """
+
+    start: Layout
+    before: Design
+    after: Design
+    leaving: frozenset[Member]
+    released: tuple[Host, ...]
+    joining: frozenset[Member]
+
+    def staying(self, component: str) -> tuple[Member, ...]:
+        """Return the members of a component that have all of its data throughout this phase."""
+        settled = (Member(component, host) for host in self.start.settled_copies(component))
+        return tuple(member for member in settled if member not in self.leaving)
+
+    @property
+    def regrouped(self) -> tuple[str, ...]:
+        """The components that copy data among their members, and gain or lose one."""
+        moved = {member.component for member in self.leaving | self.joining}
+        return tuple(sorted(moved & self.start.copies.keys()))
+
+
+def phases_of(now: Layout, target: Design, without: frozenset[str]) -> tuple[Phase, ...]:
+    """Return the way from a layout to a design; no phases when nothing changes its place.
+
+    ``without``: hosts that are left out on purpose. Those that the design lacks are dead.
+    """
+    wanted = layout_of(target)
+    if not now.unsettled and _same_places(now, wanted):
+        return ()
+    early = {host.name for host in (*displaced(now, target), *dead(now, target, without))}
+    layers = _layers(target)
+    goal = {name: layer.hosts for name, layer in layers.items()}
+    old, kept = _former_hosts(now, target, early)
+    known = {host.name: host for host in now.hosts}
+    fresh = {host.name: host for host in target.spec.hosts}
+    # The file's options may name any of its hosts, so every design on the way has them all.
+    before = _design(target, (fresh | known).values(), goal | old)
+    hosts = {name: tuple(sorted({*goal[name], *kept.get(name, ())})) for name in goal}
+    if hosts == goal | old and not early and not now.unsettled:
+        hosts = _shrunk(hosts, goal)
+    phases = []
+    while hosts != goal:
+        used = {name: known[name] for own in hosts.values() for name in own if name in known}
+        after = _design(target, (used | fresh).values(), hosts)
+        phases.append(_phase(now, before, after))
+        now, before, hosts = layout_of(after), after, _shrunk(hosts, goal)
+    return (*phases, _phase(now, before, target))
+
+
+def _same_places(one: Layout, other: Layout) -> bool:
+    """Tell whether all is in the same place that both have: a layer that comes or goes as a whole moves nothing."""
+    pairs = ((one.members, other.members), (one.copies, other.copies), (one.archives, other.archives))
+    return _machines(one.hosts) == _machines(other.hosts) and all(
+        set(left[name]) == set(right[name]) for left, right in pairs for name in left.keys() & right.keys()
+    )
+
+
+def _machines(hosts: Iterable[Host]) -> set[tuple[str, str]]:
+    return {(host.name, host.address) for host in hosts}
+
+
+def displaced(now: Layout, target: Design) -> dict[Host, Host]:
+    """Return the hosts that get another name or another address, each with what it becomes."""
+    return {
+        old: new
+        for old in now.hosts
+        for new in target.spec.hosts
+        if (old.name == new.name) != (old.address == new.address)
+    }
+
+
+def dead(now: Layout, target: Design, without: frozenset[str]) -> tuple[Host, ...]:
+    """Return the hosts that leave without being asked."""
+    return tuple(host for host in now.hosts if host.name in without - {each.name for each in target.spec.hosts})
+
+
+def _layers(design: Design) -> dict[str, Layer]:
+    """Return the layers of a design, and one for each replicated component that has chosen its hosts by itself."""
+    layers = dict(design.spec.layers)
+    for component, hosts in layout_of(design).copies.items():
+        layer = design.contexts[design.of(component)[0]].layer
+        if layer.name not in layers:
+            layers[layer.kind] = replace(layer, name=layer.kind, hosts=hosts)
+    return dict(sorted(layers.items()))
+
+
+def _former_hosts(now: Layout, target: Design, early: set[str]) -> tuple[dict[str, tuple[str, ...]], Places]:
+    """Return by layer the hosts that it has now, and those of them that it keeps while it grows."""
+    old, kept = {}, {}
+    for name, layer in _layers(target).items():
+        component = called(layer)
+        if hosts := now.copies.get(component) or now.layers.get(name):
+            old[name] = hosts
+            kept[name] = tuple(
+                host for host in hosts if host not in early and Member(component, host) not in now.unsettled
+            )
+    return old, kept
+
+
+def _shrunk(hosts: Places, goal: Places) -> dict[str, tuple[str, ...]]:
+    """Take hosts from each layer, but no majority: those that stay count the others until they are told."""
+    found = {}
+    for name, own in hosts.items():
+        spare = [host for host in own if host not in goal[name]]
+        leaving = spare[: (len(own) - 1) // 2] if len(own) > QUORUM_FROM else spare
+        found[name] = goal[name] if leaving == spare else tuple(host for host in own if host not in leaving)
+    return found
+
+
+def _design(target: Design, hosts: Iterable[Host], placed: Places) -> Design:
+    layers = {name: replace(layer, hosts=placed[name]) for name, layer in _layers(target).items()}
+    spec = replace(target.spec, hosts=tuple(sorted(hosts, key=lambda host: host.name)), layers=layers)
+    return make_design(spec, target.registry)
+
+
+def _phase(start: Layout, before: Design, after: Design) -> Phase:
+    end = layout_of(after)
+    released = tuple(host for host in start.hosts if (host.name, host.address) not in _machines(end.hosts))
+    # With a new address a member leaves and joins under one name.
+    gone = {member for host in released for member in before.on(host.name)}
+    back = {member for host in released for member in after.on(host.name)}
+    leaving = (start.beyond(end) | gone).intersection(before.members)
+    joining = end.beyond(start) | back | (start.unsettled - leaving).intersection(after.members)
+    return Phase(start, before, after, leaving, released, joining)
+
+
+def obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+    """Say why a transition is unsafe however healthy the cluster is, each time with the safe way."""
+    now, target = phases[0].start, phases[-1].after
+    lost = {host.name for host in dead(now, target, without)}
+    found = (
+        *_too_many_at_once(displaced(now, target), lost),
+        *_fixed_copies(now, target),
+        *_last_copies(phases[0], lost),
+        *_last_archives(phases, lost),
+        *_left_out(phases, without - lost),
+    )
+    return tuple(dict.fromkeys(found))
+
+
+def _too_many_at_once(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[str]:
+    away = lost | {host.name for host in changed}
+    if changed and len(away) > 1:
+        yield (
+            f"{_names(away)} would be out of the cluster at once: a host leaves before it joins with another "
+            "name or address. Remove dead hosts first, then change one host with each apply"
+        )
+
+
+def _fixed_copies(now: Layout, target: Design) -> Iterator[str]:
+    for component, wanted in layout_of(target).copies.items():
+        hosts = now.copies.get(component, ())
+        same = _machines(each for each in now.hosts if each.name in hosts) == _machines(map(target.spec.host, wanted))
+        if hosts and not same and target.components[component].membership.fixed:
+            yield (
+                f"the copies of {component} cannot move: keep them on {_names(hosts)}, at the same addresses. "
+                "holdfast replace puts a new server into the place of one of these"
+            )
+
+
+def _last_copies(first: Phase, lost: set[str]) -> Iterator[str]:
+    for component in first.regrouped:
+        hosts = first.start.settled_copies(component)
+        if hosts and not first.staying(component):
+            way = "Give its layer more hosts and apply, then make this change"
+            if lost.issuperset(hosts):
+                way = "Bring one of them back, or restore a backup (docs/how-to/restore.md)"
+            yield f"the data of {component} is on {_names(hosts)} only: new members would start empty. {way}"
+
+
+def lasting_archives(phases: tuple[Phase, ...], component: str) -> set[str]:
+    """Return the places that keep the history of a component from the first phase to the last."""
+    later = (layout_of(phase.after).archives.get(component, ()) for phase in phases)
+    return set(phases[0].start.archives[component]).intersection(*later)
+
+
+def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
+    target = phases[-1].after
+    for component, places in phases[0].start.archives.items():
+        if component in target.components and set(places) - lost and not lasting_archives(phases, component):
+            layer = target.contexts[target.of(component)[0]].layer.name
+            yield (
+                f"the history of layer {layer} is on {_names(places)} only, and it would move away from there. "
+                f"Name its places in layers.{layer}, keep one of the old ones among them, and apply. Drop that one "
+                "when the new places reach back far enough"
+            )
+
+
+def _left_out(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
+    for phase in phases:
+        voters = (member for component in phase.regrouped for member in phase.after.of(component))
+        for host in sorted(absent & {member.host for member in (*voters, *phase.leaving, *phase.joining)}):
+            yield f"{host} is left out, but this change needs it. Bring it back, or remove it from the file too"
+
+
+def sentences(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, ...]:
+    """Say what will happen, in its order."""
+    told = tuple(each for phase in phases for each in (*_departures(phase, without), *_arrivals(phase)))
+    return told or ("finish the change of hosts that an earlier apply began",)
+
+
+def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
+    engines, changed = phase.before.components, displaced(phase.start, phase.after)
+    for host, members in _by_host(phase.before, phase.leaving).items():
+        names = _names(member.component for member in members)
+        if host in without:
+            yield f"{host} is dead and leaves {names}. Never start it again in this network"
+            continue
+        leads = any(engines[member.component].leading.roles for member in members)
+        kept = (member for member in members if not engines[member.component].membership.disposable)
+        data = _names(folder for member in kept for folder in data_of(phase.before, member))
+        after = ", after a switchover of whatever it leads" if leads else ""
+        yield f"{host} leaves {names}{after}" + (f". Its data stays in {data}" if data else "")
+    for old in phase.released:
+        if new := changed.get(old):
+            yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
+        elif old.name not in without:
+            yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
+
+
+def _arrivals(phase: Phase) -> Iterator[str]:
+    for host, members in _by_host(phase.after, phase.joining).items():
+        copied = _names(each.component for each in members if each.component in phase.regrouped)
+        names = _names(member.component for member in members)
+        yield f"{host} joins {names}" + (f". It gets the data of {copied} from the others" if copied else "")
+    for component, places in layout_of(phase.after).archives.items():
+        if set(former := phase.start.archives.get(component, places)) != set(places):
+            yield f"{component} writes to {_names(places)} instead of {_names(former)}. Its history is not copied"
+    shown = {each.name: each.addresses for each in phase.before.certificates() if not each.purpose}
+    if any(set(each.addresses) - set(shown.get(each.name, each.addresses)) for each in phase.after.certificates()):
+        yield "the site's own certificate gets new addresses: whoever imported .holdfast/ca.crt must import it again"
+
+
+def _by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
+    found: dict[str, list[Member]] = {}
+    for member in sorted(members, key=lambda each: each.host):
+        if not design.components[member.component].system:
+            found.setdefault(member.host, []).append(member)
+    return found
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(sorted(names))

@@ -1,0 +1,213 @@
+"""Carrying a transition out: members leave and join, phase by phase.
+
+The layout is written down before each act that changes it, so the next apply goes on from there, with the same file
+or with another one.
+"""
+
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from holdfast.design.design import Design
+from holdfast.design.layout import Layout, layout_of, saved_layout
+from holdfast.design.transition import Phase, displaced, lasting_archives, obstacles, phases_of, sentences
+from holdfast.model.spec import Host
+from holdfast.model.watch import State
+from holdfast.runner import converge, membership, removal
+from holdfast.runner.fleet import Fleet, kept, look, observe
+from holdfast.runner.lock import LockedError, locked
+from holdfast.runner.plan import HostState, Plan, make_plan
+from holdfast.runner.remote_tasks import follow
+from holdfast.runner.site import RunError, Site, UnreachableError
+from holdfast.runner.state import LAYOUT
+from holdfast.wire.base import Wire, WireError
+
+# Opens a wire to a host that the file no longer has.
+Reach = Callable[[Host], Awaitable[Wire]]
+Keep = Callable[[Site], Awaitable[None]]
+
+
+def read_layout(folder: Path) -> Layout | None:
+    """Return the layout that an operator's folder knows; None before the first apply has ended. Raises RunError."""
+    try:
+        return saved_layout(json.loads((folder / LAYOUT).read_text()))
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
+        raise RunError(f"{folder / LAYOUT} cannot be read ({error}): holdfast join gets it again") from error
+
+
+def write_layout(folder: Path, layout: Layout) -> None:
+    """Write the layout atomically."""
+    draft = folder / f"{LAYOUT}.new"
+    draft.touch(mode=0o600)
+    draft.write_text(json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n")
+    draft.replace(folder / LAYOUT)
+
+
+def forget_layout(folder: Path) -> None:
+    """Forget the servers of a cluster: none of them is left, and the next apply may name any others."""
+    (folder / LAYOUT).unlink(missing_ok=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Transition:
+    """The way from the layout that an operator's ``folder`` knows to a design; most applies have no ``phases``."""
+
+    folder: Path
+    phases: tuple[Phase, ...]
+    without: frozenset[str]
+    reach: Reach
+
+    @classmethod
+    def to(cls, design: Design, folder: Path, without: frozenset[str], reach: Reach) -> "Transition":
+        """Return the transition to a design. Raises RunError."""
+        now = read_layout(folder)
+        return cls(folder, phases_of(now, design, without) if now else (), without, reach)
+
+    async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:
+        """Say what will happen. Raises RunError when it is not safe now, UnreachableError for a silent old host."""
+        if not self.phases:
+            return ()
+        reasons = [*obstacles(self.phases, self.without), *self._returning(host_states)]
+        if not reasons and not fleet.unreachable:
+            async with self._former(fleet) as former:
+                old = _fleet_of(self.phases[0].before, fleet, former)
+                reasons += [*await self._sick(old), *await self._empty_archives(old)]
+        if reasons:
+            raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *reasons)))
+        return sentences(self.phases, self.without)
+
+    def _returning(self, host_states: Mapping[str, HostState]) -> list[str]:
+        """Name new hosts that were removed as dead once: they run what the others have forgotten."""
+        known = {word for host in self.phases[0].start.hosts for word in (host.name, host.address)}
+        new = (host for host in self.phases[-1].after.spec.hosts if known.isdisjoint((host.name, host.address)))
+        return [
+            f"{host.name} is new, but still has members of this cluster from before. Install its system anew"
+            for host in new
+            if host.name in host_states and host_states[host.name].ledger["units"]
+        ]
+
+    async def _sick(self, fleet: Fleet) -> list[str]:
+        first = self.phases[0]
+        if first.start.unsettled:
+            # A cut apply may have left a member half changed, and only going on mends it. The gates still hold.
+            return []
+        needed = frozenset(each for phase in self.phases for name in phase.regrouped for each in first.staying(name))
+        return [
+            f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
+            "Mend it with the former file first, or switch its host off and remove it as dead"
+            for member, reading in sorted((await observe(first.before, fleet, needed)).items())
+            if reading.state is not State.OK
+        ]
+
+    async def _empty_archives(self, fleet: Fleet) -> list[str]:
+        """Name data whose backups are all in places that are given up."""
+        first, engines = self.phases[0], self.phases[-1].after.components
+        names = [name for name in first.start.archives if name in engines and engines[name].backups.inventory]
+        lasting = {place for name in names for place in lasting_archives(self.phases, name)}
+        if not {place for name in names for place in first.start.archives[name]} - lasting - self.without:
+            return []
+        found = await kept(first.before, fleet, thorough=False)
+        safe = {each.database for each in found if each.place in lasting and each.backups}
+        return [
+            f"no place that stays has a backup of {name} yet. Run holdfast backup run with the former file first"
+            for name in sorted({each.database for each in found} - safe)
+        ]
+
+    @asynccontextmanager
+    async def _former(self, fleet: Fleet) -> AsyncIterator[dict[Host, Wire]]:
+        """Yield wires to the living hosts that the file no longer has by their name and address."""
+        changed = displaced(self.phases[0].start, self.phases[-1].after)
+        wires: dict[Host, Wire] = {}
+        async with AsyncExitStack() as stack:
+            for host in (each for phase in self.phases for each in phase.released if each.name not in self.without):
+                try:
+                    wires[host] = await self.reach(host)
+                    stack.push_async_callback(wires[host].close)
+                except WireError as error:
+                    if host not in changed:
+                        raise UnreachableError(
+                            f"{error}\n{host.name} is to leave, but does not answer; nothing was changed. If it "
+                            f"is dead for good, make sure that it stays off and add --without {host.name}"
+                        ) from error
+                    # The machine has its new address already, or a new one stands there.
+                    wires[host] = fleet.wires[changed[host].name]
+            yield wires
+
+    async def carry_out(
+        self, site: Site, plan: Plan, command: str, values: Callable[[Design], Mapping[str, str]], keep: Keep
+    ) -> None:
+        """Make the changes of a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
+        if not self.phases:
+            await converge.apply(site, plan)
+            write_layout(self.folder, layout_of(site.design))
+            return
+        async with self._former(site.fleet) as former, self._locked(site, former, command):
+            await converge.take_over(site, plan)
+            for phase in self.phases:
+                old = replace(site, design=phase.before, fleet=_fleet_of(phase.before, site.fleet, former))
+                await self._shrink(old, phase, site, keep)
+                fleet, successors = _fleet_of(phase.after, site.fleet, former), _successors(phase, site.design)
+                new = replace(
+                    site, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors
+                )
+                await self._grow(new, phase, keep)
+
+    @asynccontextmanager
+    async def _locked(self, site: Site, former: Mapping[Host, Wire], command: str) -> AsyncIterator[None]:
+        changed = displaced(self.phases[0].start, site.design)
+        async with AsyncExitStack() as stack:
+            for host, wire in former.items():
+                fleet = Fleet({host.name: wire}, {})
+                # We hold the lock of that machine already, under its new name or address.
+                with suppress(*((LockedError,) if host in changed else ())):
+                    for left in (await stack.enter_async_context(locked(fleet, command))).values():
+                        await follow(replace(site, fleet=fleet), host.name, left)
+            yield
+
+    async def _shrink(self, old: Site, phase: Phase, target: Site, keep: Keep) -> None:
+        if not phase.leaving and not phase.released:
+            return
+        write_layout(self.folder, replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
+        await keep(target)
+        await membership.leave(replace(old, successors=_successors(phase, target.design)), phase)
+        for host in phase.released:
+            if host.name in old.fleet.wires:
+                await removal.clear(old, host.name)
+
+    async def _grow(self, site: Site, phase: Phase, keep: Keep) -> None:
+        end = layout_of(phase.after)
+        gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
+        write_layout(self.folder, replace(end, unsettled=phase.joining | gone))
+        await keep(site)
+        if phase.joining:
+            await converge.prepare(site, await _plan(site))
+            await membership.join(site, phase)
+        await converge.apply(site, await _plan(site))
+        write_layout(self.folder, end)
+
+
+def _fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
+    wires = {host.name: former.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
+    return Fleet({name: wire for name, wire in wires.items() if wire}, {})
+
+
+def _successors(phase: Phase, target: Design) -> dict[str, tuple[str, ...]]:
+    """Return who may get a lead: members that all others know already, first those that stay to the end."""
+    last = layout_of(target).copies
+    return {
+        name: tuple(sorted((each.host for each in phase.staying(name)), key=lambda host: host not in last[name]))
+        for name in phase.regrouped
+    }
+
+
+async def _plan(site: Site) -> Plan:
+    host_states, failures = await look(site.design, site.fleet, site.values)
+    plan = make_plan(site.design, host_states, failures, site.hidden)
+    # Those that the operator agreed to are over.
+    if reasons := failures | {each.member.host: each.what for each in plan.takeovers}:
+        raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))
+    return plan

@@ -1,0 +1,146 @@
+"""Hosts come, go and move by edits of the file, among customers; in the end the cluster leaves its servers."""
+
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from holdfast.drills.history import Kind, of_kind
+from lab.cluster import LabCluster, lab_cluster, spec_of
+from lab.customers import Customers
+from lab.figures import Measured
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+APPLY_S = 1500.0
+SHOP = spec_of("hosts", "10.85.0")
+
+
+def name_hosts(cluster: LabCluster, **hosts: int) -> None:
+    """Write other hosts into the file, each with the last number of its address."""
+    text, network = cluster.file.read_text(), cluster.design.spec.network
+    line = json.dumps({name: str(network[number]) for name, number in hosts.items()})
+    cluster.file.write_text(f"{text[: text.index('hosts:')]}hosts: {line}\n{text[text.index('layers:') :]}")
+
+
+def start_machines(cluster: LabCluster) -> None:
+    cluster.holdfast("lab", "up")
+    # It is remembered as the file was.
+    del cluster.lab
+
+
+def apply(cluster: LabCluster, *options: str) -> None:
+    cluster.holdfast("apply", "-y", *options, timeout_s=APPLY_S)
+    cluster.ready()
+    cluster.holdfast("plan", "--exit-code")
+
+
+def cut_apply(cluster: LabCluster, at: str) -> None:
+    """Kill an apply as soon as it says something."""
+    told = []
+    with cluster.running("apply", "-y") as process:
+        assert process.stderr
+        for line in process.stderr:
+            told.append(line)
+            if at in line:
+                return
+    pytest.fail("".join(told[-30:]))
+
+
+def customers_of(cluster: LabCluster) -> Customers:
+    """Return customers who trust the CA for any name, as they would a public one; ca.crt is for today's hosts."""
+    trusted = cluster.folder / "trusted.crt"
+    trusted.write_text(json.loads(cluster.authority.with_name("vault.json").read_text())["pki/ca.crt"])
+    return Customers(f"https://{cluster.vip}", trusted, reads_per_s=5, writes_per_s=5)
+
+
+def assert_served(customers: Customers, measured: Measured, during: str) -> None:
+    measured(f"{during}: orders, none lost", customers.assert_nothing_lost())
+    measured(f"{during}: longest time without an order (s)", customers.writes_gap_s())
+    measured(f"{during}: requests without a good answer at the first try", customers.failures())
+    assert [each for each in of_kind(customers.history, Kind.WRITE) if not each.ok] == []
+
+
+def assert_members(cluster: LabCluster, asked: str) -> None:
+    """The engines themselves count the hosts of the file, and no others."""
+    members = json.loads(cluster.inside(asked, "bash", "-lc", "etcdctl member list -w json"))["members"]
+    assert sorted(each["name"] for each in members if not each.get("isLearner")) == cluster.hosts
+    sentinel = cluster.inside(asked, "cat", "/var/lib/valkey/sentinel.conf")
+    assert sentinel.count("known-sentinel") == len(cluster.hosts) - 1
+
+
+def assert_cleared(cluster: LabCluster, host: str) -> None:
+    listening = cluster.inside(host, "ss", "-Hltnp").splitlines()
+    assert [line for line in listening if "sshd" not in line and "systemd" not in line] == []
+    assert "holdfast" not in cluster.inside(host, "nft", "list", "tables")
+    assert cluster.inside(host, "find", "/var/lib/holdfast", "/etc/holdfast", "-type", "f", check=False) == ""
+
+
+def exchange_two(cluster: LabCluster, measured: Measured) -> None:
+    """Two hosts come and two go, the leader among them, in one edit; the apply is killed twice."""
+    cluster.holdfast("switchover", "--to", "a", "-y")
+    name_hosts(cluster, a=11, b=12, c=13, d=14, e=15)
+    start_machines(cluster)
+    assert len(cluster.lab.plan.machines) == 5
+    name_hosts(cluster, c=13, d=14, e=15)
+    with customers_of(cluster) as customers:
+        customers.shop_calmly()
+        begun = time.monotonic()
+        cut_apply(cluster, at="etcd@e joins")
+        cut_apply(cluster, at="etcd@b leaves")
+        apply(cluster)
+        measured("two hosts were exchanged within (s)", time.monotonic() - begun)
+        cluster.holdfast("switchover", "--to", "d", "-y")
+        customers.shop_calmly()
+    assert_served(customers, measured, "exchange")
+    assert_members(cluster, "d")
+    for host in "ab":
+        assert_cleared(cluster, host)
+        assert cluster.inside(host, "find", "/var/lib/postgresql", "-name", "pg_control")
+
+
+def drop_dead_leader(cluster: LabCluster, measured: Measured) -> None:
+    """The leader's host dies, and one that has left before takes its place."""
+    cluster.power("off", "d")
+    cluster.leader("postgres", within_s=90)
+    name_hosts(cluster, a=11, c=13, e=15)
+    start_machines(cluster)
+    assert "--without d" in cluster.holdfast("apply", "-y", expect=3).stderr
+    with customers_of(cluster) as customers:
+        apply(cluster, "--without", "d")
+    assert_served(customers, measured, "dead host")
+    assert_members(cluster, "a")
+
+
+def change_address_and_name(cluster: LabCluster, measured: Measured) -> None:
+    cluster.power("off", "e")
+    name_hosts(cluster, a=11, c=13, e=25)
+    start_machines(cluster)
+    assert len(cluster.lab.plan.machines) == 3
+    cluster.leader("postgres", within_s=90)
+    with customers_of(cluster) as customers:
+        apply(cluster)
+        name_hosts(cluster, a=11, x=13, e=25)
+        apply(cluster)
+    assert_served(customers, measured, "new address, new name")
+    assert_members(cluster, "a")
+
+
+def remove_and_return(cluster: LabCluster, _measured: Measured) -> None:
+    with customers_of(cluster) as before:
+        before.shop_calmly()
+    assert "/var/lib/postgresql/17/hosts" in cluster.holdfast("remove", "-y", timeout_s=APPLY_S).stdout
+    for host in "ae":
+        assert_cleared(cluster, host)
+    apply(cluster)
+    with customers_of(cluster) as after:
+        after.shop_calmly()
+    before.assert_nothing_lost(after.orders)
+
+
+def test_hosts_come_and_go_while_customers_order(tmp_path: Path, measured: Measured) -> None:
+    with lab_cluster(tmp_path, SHOP) as cluster:
+        apply(cluster)
+        for change in (exchange_two, drop_dead_leader, change_address_and_name, remove_and_return):
+            change(cluster, measured)

@@ -1,0 +1,166 @@
+"""Hosts join and leave: the way there, what is refused, and an apply that is cut off anywhere."""
+
+import asyncio
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from holdfast.design.design import Design, make_design
+from holdfast.design.layout import layout_of
+from holdfast.design.parse import parse
+from holdfast.design.transition import Phase, obstacles, phases_of, sentences
+from holdfast.model.contract import Membership
+from holdfast.model.event import Event
+from holdfast.model.member import Member
+from holdfast.model.spec import Host, Spec
+from holdfast.runner.plan import saved_plan
+from holdfast.runner.site import RunError, UnreachableError
+from holdfast.runner.transition import read_layout
+from machine import Machine
+from test_converge import Lab
+from toys import STORE, TOYS, spec
+
+DATABASE = "database: {}"
+FILES = "app: {source: shop, command: shop, files: [uploads]}, uploads: {kind: files}"
+
+
+@cache
+def design(hosts: str, layers: str = DATABASE) -> Design:
+    """Each letter is a host, at an address of its own; a capital is the same machine by another name."""
+    named = (f"{each if each.islower() else f'new-{each.lower()}'}: 10.0.0.{ord(each.lower())}" for each in hosts)
+    text = f"name: x\nhosts: {{{', '.join(named)}}}\nlayers: {{{layers}}}\n"
+    return make_design(parse(text, "cluster.yaml", lambda _name, _layer: "0" * 64, None))
+
+
+def way(old: str, new: str, dead: str = "", layers: str = DATABASE) -> tuple[Phase, ...]:
+    return phases_of(layout_of(design(old, layers)), design(new, layers), frozenset(dead))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "dead", "groups"),
+    [
+        ("abc", "abc", "", []),
+        ("a", "abc", "", ["abc"]),
+        ("abcde", "cde", "", ["cde"]),
+        ("abc", "cde", "", ["abcde", "cde"]),
+        ("abc", "def", "", ["abcdef", "cdef", "def"]),
+        ("abc", "bcd", "a", ["bcd"]),
+        ("a", "b", "", ["ab", "b"]),
+    ],
+)
+def test_a_group_grows_first_and_shrinks_by_minorities(old: str, new: str, dead: str, groups: list[str]) -> None:
+    phases = way(old, new, dead)
+    for name in ("etcd", "postgres"):
+        assert ["".join(layout_of(each.after).copies[name]) for each in phases] == groups
+    assert not phases or obstacles(phases, frozenset(dead)) == ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "without", "layers", "words"),
+    [
+        ("abc", "bcd", "", FILES, "the copies of uploads cannot move: keep them on a, b, c"),
+        ("abc", "ABc", "", DATABASE, "one host with each apply"),
+        ("a", "A", "", DATABASE, "is on a only: new members would start empty. Give its layer more hosts"),
+        ("abc", "def", "abc", DATABASE, "restore a backup"),
+        ("abc", "bcd", "b", DATABASE, "b is left out, but this change needs it"),
+        ("abc", "abcde", "", f"{DATABASE}, backup: {{}}", "history of layer backup is on b, c only"),
+    ],
+)
+def test_an_unsafe_edit_is_refused_with_the_safe_way(
+    old: str, new: str, without: str, layers: str, words: str
+) -> None:
+    assert words in "\n".join(obstacles(way(old, new, without, layers), frozenset(without)))
+
+
+@pytest.mark.slow
+def test_a_renamed_host_leaves_before_it_joins() -> None:
+    leaves, becomes, joins = sentences(way("abc", "Abc"), frozenset())
+    assert leaves.endswith("Its data stays in /var/lib/postgresql/17/x")
+    assert becomes.startswith("a (10.0.0.97) becomes new-a (10.0.0.97)")
+    assert joins == "new-a joins etcd, patcher, postgres. It gets the data of etcd, postgres from the others"
+
+
+@pytest.mark.slow
+def test_a_host_that_keeps_only_a_sentinel_gives_its_copy_up() -> None:
+    now = layout_of(design("abc", f"{DATABASE}, cache: {{}}"))
+    (phase,) = phases_of(now, design("abc", f"{DATABASE}, cache: {{hosts: [a, b]}}"), frozenset())
+    assert phase.leaving == {Member("valkey", "c")}
+
+
+@pytest.mark.slow
+def test_a_new_layer_moves_nothing() -> None:
+    assert phases_of(layout_of(design("abc")), design("abc", f"{DATABASE}, cache: {{}}"), frozenset()) == ()
+
+
+def on(hosts: str) -> Spec:
+    machines = tuple(Host(name, f"10.9.0.{ord(name)}", name) for name in hosts)
+    return replace(spec(hosts=tuple(hosts), edge=("c",)), hosts=machines)
+
+
+def running_lab(folder: Path) -> Lab:
+    lab = Lab(folder)
+    lab.machines |= {name: Machine(name) for name in "de"}
+    group = Membership(lambda _: ("/store",), replicated=True, expel=lambda _, host: ("expel", host.name))
+    lab.toys = TOYS | {"store": replace(STORE, membership=group)}
+    lab.roles(c="leader")
+    lab.apply(on("abc"))
+    return lab
+
+
+def stores(lab: Lab) -> str:
+    return "".join(name for name, machine in lab.machines.items() if "store.service" in machine.running)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("then", ["cde", "abc"])
+@pytest.mark.parametrize("cut", ["telling", "store@e joins", "store@b leaves", "clearing b", "changing web@c"])
+def test_a_cut_apply_goes_on_or_back(tmp_path: Path, cut: str, then: str) -> None:
+    lab = running_lab(tmp_path)
+
+    def tell(event: Event) -> None:
+        assert len(stores(lab)) >= 3
+        if cut in event.text:
+            raise InterruptedError
+
+    plan = saved_plan(lab.plan(on("cde")).as_json())
+    with pytest.raises(InterruptedError):
+        asyncio.run(replace(lab.cluster(on("cde")), tell=tell).apply(plan))
+    lab.apply(on(then))
+    assert stores(lab) == "".join(name for name, machine in lab.machines.items() if machine.files) == then
+    expelled = {each[-1] for machine in lab.machines.values() for each in machine.done if each.startswith("expel")}
+    assert expelled >= set("abcde") - set(then)
+    assert lab.plan(on(then)).empty
+
+
+@pytest.mark.slow
+def test_a_silent_host_is_dead_only_when_the_operator_says_so(tmp_path: Path) -> None:
+    lab = running_lab(tmp_path)
+    lab.down = {"a"}
+    with pytest.raises(UnreachableError, match="--without a"):
+        lab.plan(on("bcd"))
+    cluster = replace(lab.cluster(on("bcd")), without=frozenset("a"))
+    asyncio.run(cluster.apply(asyncio.run(cluster.plan())))
+    assert "expel a" in lab.machines["b"].done
+    lab.down = set()
+    with pytest.raises(RunError, match="a is new, but still has members"):
+        lab.plan(on("abcd"))
+
+
+def test_nobody_leaves_while_one_that_stays_is_sick(tmp_path: Path) -> None:
+    lab = running_lab(tmp_path)
+    lab.machines["b"].probes["store@b/role"] = {"exit_code": 1, "stdout": "", "stderr": "no disk"}
+    with pytest.raises(RunError, match=r"store@b must be healthy .* no disk"):
+        lab.plan(on("bc"))
+
+
+def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) -> None:
+    lab = running_lab(tmp_path)
+    lab.roles(a="leader", c="")
+    asyncio.run(lab.cluster(on("abc")).remove())
+    stopped = [each.removeprefix("stopping ") for each in lab.told if each.startswith("stopping")]
+    assert stopped == ["web@c", "store@b", "store@c", "store@a, which has the newest data"]
+    assert (stores(lab), read_layout(tmp_path / ".holdfast")) == ("", None)
