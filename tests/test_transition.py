@@ -96,6 +96,13 @@ def test_a_new_layer_moves_nothing() -> None:
     assert phases_of(layout_of(design("abc")), design("abc", f"{DATABASE}, cache: {{}}"), frozenset()) == ()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "expected"), [("", ["cab", "cde"]), (", arbitrator: c", ["ab", "de"])])
+def test_the_lead_goes_to_a_known_member_that_can_serve(options: str, expected: list[str]) -> None:
+    phases = way("abc", "cde", layers=f"database: {{engine: galera{options}}}")
+    assert ["".join(each.successors(phases[-1].after)["galera"]) for each in phases] == expected
+
+
 def on(hosts: str) -> Spec:
     machines = tuple(Host(name, f"10.9.0.{ord(name)}", name) for name in hosts)
     return replace(spec(hosts=tuple(hosts), edge=("c",)), hosts=machines)

@@ -36,6 +36,16 @@ class Phase:
         settled = (Member(component, host) for host in self.start.settled_copies(component))
         return tuple(member for member in settled if member not in self.leaving)
 
+    def successors(self, target: Design) -> dict[str, tuple[str, ...]]:
+        """Return who may get a lead: members that all others know already, first those that stay to the end."""
+        found = {}
+        for name in self.regrouped:
+            last = {member.host for member in target.of(name) if target.declarations[member].offers}
+            # A member that offers nothing only votes.
+            able = (member.host for member in self.staying(name) if self.after.declarations[member].offers)
+            found[name] = tuple(sorted(able, key=last.__contains__, reverse=True))
+        return found
+
     @property
     def regrouped(self) -> tuple[str, ...]:
         """The components that copy data among their members, and gain or lose one."""

@@ -150,7 +150,7 @@ class Transition:
             for phase in self.phases:
                 old = replace(site, design=phase.before, fleet=_fleet_of(phase.before, site.fleet, former))
                 await self._shrink(old, phase, site, keep)
-                fleet, successors = _fleet_of(phase.after, site.fleet, former), _successors(phase, site.design)
+                fleet, successors = _fleet_of(phase.after, site.fleet, former), phase.successors(site.design)
                 new = replace(
                     site, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors
                 )
@@ -173,7 +173,7 @@ class Transition:
             return
         write_layout(self.folder, replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
         await keep(target)
-        await membership.leave(replace(old, successors=_successors(phase, target.design)), phase)
+        await membership.leave(replace(old, successors=phase.successors(target.design)), phase)
         for host in phase.released:
             if host.name in old.fleet.wires:
                 await removal.clear(old, host.name)
@@ -193,15 +193,6 @@ class Transition:
 def _fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Fleet:
     wires = {host.name: former.get(host) or fleet.wires.get(host.name) for host in design.spec.hosts}
     return Fleet({name: wire for name, wire in wires.items() if wire}, {})
-
-
-def _successors(phase: Phase, target: Design) -> dict[str, tuple[str, ...]]:
-    """Return who may get a lead: members that all others know already, first those that stay to the end."""
-    last = layout_of(target).copies
-    return {
-        name: tuple(sorted((each.host for each in phase.staying(name)), key=lambda host: host not in last[name]))
-        for name in phase.regrouped
-    }
 
 
 async def _plan(site: Site) -> Plan:
