@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components.watcher.service.protocol import decide
+from holdfast.components.watcher.service.values import Note, Observed, Self, View
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
@@ -171,3 +173,9 @@ def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) 
     stopped = [each.removeprefix("stopping ") for each in lab.told if each.startswith("stopping")]
     assert stopped == ["web@c", "store@b", "store@c", "store@a, which has the newest data"]
     assert (stores(lab), read_layout(tmp_path / ".holdfast")) == ("", None)
+
+
+def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
+    view = View(promises={"b": Note(about="a", under=7, revision=8)})
+    assert decide(Self("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
+    assert decide(Self("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"
