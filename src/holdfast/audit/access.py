@@ -6,6 +6,8 @@ from holdfast.audit.facts import Account, Facts, Key
 from holdfast.audit.result import AuditFinding, Check, Login, Severity, Unknown
 from holdfast.design.design import Design
 from holdfast.model.parts import File, values_in
+from holdfast.model.spec import Ssh
+from holdfast.model.ssh_keys import fingerprint
 
 SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
 RSA_BITS = 2048
@@ -66,6 +68,20 @@ def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
                 what = f"{user} can be entered with a key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
                 yield _finding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, what, _key(key), remedy, host)
+
+
+def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
+    """Yield the keys that may log in though the cluster file lists its operators, and not them."""
+    listed = set(map(fingerprint, ssh.operators.values()))
+    for each in facts.accounts if listed else ():
+        severity = Severity.HIGH if each.user == ssh.user or not each.uid else Severity.MEDIUM
+        what = f"{each.user} can be entered with a key that is not in ssh.operators"
+        remedy = (
+            "holdfast apply removes it" if each.user == ssh.user else "remove it from that user's authorized_keys"
+        )
+        for key in each.keys:
+            if key.fingerprint not in listed:
+                yield _finding(ACCOUNTS, f"{key.fingerprint} of {each.user}", severity, what, _key(key), remedy, host)
 
 
 def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:

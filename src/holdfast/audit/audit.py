@@ -70,6 +70,7 @@ def _findings(design: Design, facts: Mapping[str, Facts], lists: Lists) -> Itera
     for host, each in facts.items():
         yield from packages.judge(host, each, lists)
         yield from access.judge(host, each, access.secret_files(design, host))
+        yield from access.unlisted_keys(host, each, design.spec.ssh)
 
 
 def _of_ports(design: Design, facts: Mapping[str, Facts], tried: ports.Tried) -> Iterable[AuditFinding]:

@@ -23,6 +23,8 @@ def bring_about(
     refuse_silence(plan, "nothing was changed; --without leaves a host out")
     show(plan_lines(plan, diffs))
     note_newer_source(cluster.file, spec)
+    if spec.rotation:
+        say("a rotation is not finished, so old secrets may still be valid: holdfast rotate goes on with it")
     refuse_takeovers(plan, take_over)
     if not plan.empty:
         first = cluster.vault.is_new

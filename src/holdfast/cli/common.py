@@ -22,7 +22,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.releases import Releases, packed
 from holdfast.runner.site import RunError
 from holdfast.runner.transition import read_layout
-from holdfast.runner.vault import FOLDER, Vault
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.svg import topology_template
 from holdfast.wire.base import Address, Wire
 
@@ -157,10 +157,13 @@ def authority_file(file: Path) -> Path:
 def address_of(file: Path, spec: Spec, host: str) -> Address:
     """Return where a host is and with which key it is entered."""
     folder = file.resolve().parent
-    own = folder / FOLDER / "ssh" / "id_ed25519"
+    own = folder / FOLDER / LAB_KEY_FILE
     key = folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else own if own.exists() else None
     known_keys = folder / FOLDER / "known_hosts.json"
-    return Address(host, spec.host(host).address, spec.ssh.port, spec.ssh.user, key, known_keys)
+    # Whoever applies a list of keys has logged in with one of them, so nobody can lock themselves out.
+    # The key of a lab is always on its list.
+    listed = () if key == own and not spec.ssh.key else tuple(spec.ssh.operators.values())
+    return Address(host, spec.host(host).address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
 
 
 def moment_of(option: str, text: str, now: datetime) -> datetime:

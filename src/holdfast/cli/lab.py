@@ -16,7 +16,7 @@ from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.lab.owner import lab_name
 from holdfast.model.errors import UsageError
 from holdfast.runner.transition import forget_layout
-from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 from holdfast.wire.client import asyncssh
 
 NameArgument = Annotated[str, typer.Argument(help="The host's name in the cluster file.")]
@@ -128,4 +128,4 @@ def lab_of(file: Path, design: Design, bare: bool = False) -> Lab:
 
 
 def _key_file(file: Path) -> Path:
-    return file.resolve().parent / FOLDER / "ssh" / "id_ed25519"
+    return file.resolve().parent / FOLDER / LAB_KEY_FILE

@@ -230,6 +230,11 @@ VERBS = {
         "Work on the cluster from this computer, or catch up with a colleague.",
         ("holdfast join", "HOLDFAST_RECOVERY_KEY=… holdfast join && holdfast apply -y    # in a CI job"),
     ),
+    "rotate": Verb(
+        CHANGE,
+        "Replace passwords, certificates and keys while the cluster serves.",
+        ("holdfast rotate", "holdfast rotate --keep-recovery-key -y    # in a CI job"),
+    ),
     "state": Verb(CHANGE, "The secrets, releases and history that the servers keep."),
     "state key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
     "exec": Verb(

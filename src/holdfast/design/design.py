@@ -17,7 +17,20 @@ from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
-from holdfast.model.parts import OWN_NAMES, PICTURE, Certificate, File, Package, Part, Secret, Step, Unit, values_in
+from holdfast.model.parts import (
+    LAB_KEY,
+    OWN_NAMES,
+    PICTURE,
+    Certificate,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    Unit,
+    values_in,
+)
+from holdfast.model.rotation import new, old
 from holdfast.model.spec import Finding, Problem, Spec
 from holdfast.model.terms import Terms
 
@@ -205,10 +218,10 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    known = {"pki/ca.crt", PICTURE, OWN_NAMES}
+    known = {"pki/ca.crt", PICTURE, OWN_NAMES, LAB_KEY}
     for part in (part for own in parts.values() for part in own):
         if isinstance(part, Secret):
-            known.add(part.name)
+            known |= {part.name, old(part.name), new(part.name)}
         elif isinstance(part, Certificate):
             known |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
     for member, own in parts.items():

@@ -18,6 +18,7 @@ from pydantic import (
 )
 
 from holdfast.model.spec import Durability
+from holdfast.model.ssh_keys import public_key
 from holdfast.model.words import Address, WordError, matching, shown
 
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
@@ -196,12 +197,21 @@ class PromisesEntry(Section):
     )
 
 
+OperatorName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop"))]
+PublicKey = Annotated[str, AfterValidator(public_key)]
+
+
 class SshEntry(Section):
     """How the servers are reached."""
 
     user: User = Field(default="root", description="User to log in as: root, or one with sudo without a password.")
     port: int = Field(default=22, ge=1, le=65535, description="Port of sshd.")
     key: KeyFile = Field(default="", description="Private key file; by default the agent's keys and the usual files.")
+    operators: dict[OperatorName, PublicKey] = Field(
+        default_factory=dict,
+        description="Whose public key may log in as that user, by name. `apply` removes all other keys. Without "
+        "this list, Holdfast leaves the keys alone.",
+    )
 
 
 class DrillsEntry(Section):

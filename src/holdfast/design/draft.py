@@ -160,7 +160,7 @@ def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]
         hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(names)),
         layers=shared_out(layers),
         promises=_promises(document.promises),
-        ssh=Ssh(document.ssh.user, document.ssh.port, document.ssh.key),
+        ssh=Ssh(document.ssh.user, document.ssh.port, document.ssh.key, dict(sorted(document.ssh.operators.items()))),
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
         patch_every=document.patch.every,

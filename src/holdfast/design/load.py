@@ -25,6 +25,7 @@ from holdfast.design.wording import where
 from holdfast.model.contract import Component
 from holdfast.model.parts import GIVEN
 from holdfast.model.recipe import Recipe
+from holdfast.model.rotation import PHASE, Phase
 from holdfast.model.spec import Finding, Problem, Source, Spec
 from holdfast.model.words import shown
 
@@ -62,7 +63,7 @@ def load(path: Path, components: Components = None) -> Spec:
     text = cluster_text(path)
     spec = parse(text, str(path), _reader(path), components)
     sources = MappingProxyType(dict(_releases(path, text, spec, components)))
-    spec = replace(spec, sources=sources, given=_given(path.parent / ".holdfast"))
+    spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
     wrong = [each for each in _papers(path, spec, components) if isinstance(each, Problem)]
     if wrong:
         raise SpecError(located(text, str(path), wrong))
@@ -279,20 +280,20 @@ def _start(path: Path) -> str:
     )
 
 
-def _given(folder: Path) -> Mapping[str, tuple[str, ...]]:
-    """Return the variables by layer whose values operators have put into the vault; never a value."""
+def _with_vault(spec: Spec, folder: Path) -> Spec:
+    """Return a spec with what only the vault knows: the names of given variables, and the phase of a rotation."""
     try:
-        names = sorted(json.loads((folder / "vault.json").read_text()))
+        names = json.loads((folder / "vault.json").read_text())
     except (OSError, ValueError):
         # Whoever needs the vault itself says what is wrong with it.
-        return MappingProxyType({})
+        names = {}
     found: dict[str, tuple[str, ...]] = {}
-    for name in names:
+    for name in sorted(names):
         kind, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
         if kind == GIVEN:
             found[layer] = (*found.get(layer, ()), variable.upper())
-    return MappingProxyType(found)
+    return replace(spec, given=MappingProxyType(found), rotation=Phase(names.get(PHASE, "")))
 
 
 def release_file(folder: Path, layer: str) -> Path:

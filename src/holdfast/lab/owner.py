@@ -35,5 +35,5 @@ def _belongs(place: Path, folder: Path, authorized_key: str) -> bool:
     owner = folder_of(place)
     if owner and Path(owner).is_dir():
         return owner == str(folder)
-    keys = (path.read_text().strip() for path in place.glob("machines/*/upper/root/.ssh/authorized_keys"))
-    return bool(authorized_key) and authorized_key in keys
+    texts = (path.read_text() for path in place.glob("machines/*/upper/root/.ssh/authorized_keys"))
+    return bool(authorized_key) and any(authorized_key in text.splitlines() for text in texts)

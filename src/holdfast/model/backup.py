@@ -8,6 +8,12 @@ from typing import Any
 from holdfast.model.task import Task
 from holdfast.model.watch import Output
 
+# Why a rotation leaves the key of backups alone.
+KEY_IS_KEPT = (
+    "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
+    "outside the cluster"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Backup:

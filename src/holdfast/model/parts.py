@@ -10,6 +10,8 @@ GIVEN = "given"
 PICTURE = "picture"
 # What a machine was called before, and other names in its file of hosts: only itself knows them.
 OWN_NAMES = "host/names"
+# The public key of the folder's lab as a line of authorized_keys; empty without a lab.
+LAB_KEY = "ssh/lab"
 # The name of the mark that stands for the sign @ itself.
 _SIGN = "="
 _REFERENCE = re.compile(rf"@@({_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
@@ -170,12 +172,19 @@ class Secret:
     """A generated password, known to designs by name only; ``file`` takes it from the user's own file instead.
 
     ``given``: an operator has set it; it comes as systemd reads a value in an ``EnvironmentFile``.
+    ``kept``: why a rotation must leave a generated one as it is, and what an operator can do instead.
     """
 
     name: str
     length: int = 32
     file: str = ""
     given: bool = False
+    kept: str = ""
+
+    @property
+    def rotates(self) -> bool:
+        """Whether a rotation replaces it."""
+        return not (self.file or self.given or self.kept)
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +196,7 @@ class Certificate:
 
     ``purpose``: what it opens, a kind of offer; "" for one that only shows who a server is. Each purpose has a CA of
     its own, the value ``pki/ca/PURPOSE.crt``; that of all others is ``pki/ca.crt``.
+    ``browsers``: people see it, who need time to import a new CA.
     """
 
     name: str
@@ -194,6 +204,7 @@ class Certificate:
     dns: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
     purpose: str = ""
+    browsers: bool = False
 
     @property
     def authority(self) -> str:

@@ -8,6 +8,7 @@ from zlib import crc32
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from holdfast.model.rotation import Phase
 from holdfast.model.words import Address, BodySize, Interface, SiteName, SubFolder
 
 # What an application names that wants no cache.
@@ -165,11 +166,12 @@ class Promises:
 
 @dataclass(frozen=True, slots=True)
 class Ssh:
-    """How the servers are reached."""
+    """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed."""
 
     user: str
     port: int
     key: str
+    operators: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +188,7 @@ class Spec:
     """A whole ``cluster.yaml``; hosts and layers are sorted by name, so order of keys never matters.
 
     ``sources``: directories that layers name. ``given``: variables of layers whose values operators have set.
+    ``rotation``: how far the replacement of secrets is, as the vault has it.
     """
 
     name: str
@@ -199,6 +202,7 @@ class Spec:
     patch_every: str = ""
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    rotation: Phase = Phase.NONE
 
     def host(self, name: str) -> Host:
         """Return the host of that name. Raises KeyError when there is none."""

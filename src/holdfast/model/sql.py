@@ -23,6 +23,7 @@ class SqlLogin:
     """How an application reaches its database: on its own host, over TLS, as a user who owns one of that name.
 
     ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the file with the CA of both.
+    ``stand_in``: the user who logs in for the owner while the owner's password is replaced.
     """
 
     account: str
@@ -31,6 +32,7 @@ class SqlLogin:
     replica_port: int
     authority: str
     host: str = "127.0.0.1"
+    stand_in: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +84,8 @@ class SqlTerms(Terms):
       An application has a database and a user of its own. ``secrets``: below it are the passwords, by user.
     - ``dialect``: how drills speak to it. ``dumps``: how `holdfast import` brings some into it; None: it cannot.
     - ``migrations``: None when its data cannot say which release prepared them.
+    - ``stand_in``: for an engine whose users have one password only. It names the user who has an account's rights
+      and its new password during a rotation.
     """
 
     kind: ClassVar[str] = "sql"
@@ -94,6 +98,7 @@ class SqlTerms(Terms):
     dumps: Dumps | None = None
     migrations: Migrations | None = None
     all_write: bool = False
+    stand_in: Callable[[str], str] | None = None
 
     @property
     def further_ports(self) -> tuple[int, ...]:

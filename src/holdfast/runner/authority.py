@@ -41,6 +41,14 @@ def new_authority(cluster: str, now: datetime, purpose: str = "") -> Pair:
     return _root(_name(name), ec.generate_private_key(ec.SECP256R1()), now)
 
 
+def successor(authority: Pair, now: datetime) -> Pair:
+    """Return a CA with a new key to replace one. Its name differs by a number: clients look CAs up by name."""
+    subject = x509.load_pem_x509_certificate(authority.certificate.encode()).subject
+    number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
+    name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])
+    return _root(name, ec.generate_private_key(ec.SECP256R1()), now)
+
+
 def renewed_authority(authority: Pair, now: datetime) -> Pair:
     """Return the CA, signed anew when it ends soon or cannot delegate yet.
 
@@ -79,15 +87,15 @@ def confined(authority: Pair, certificates: Iterable[Certificate], known: str, n
     return _root(ca.subject, _private_key(authority), now, only).certificate
 
 
-def vouched(purpose: Pair, authority: Pair, now: datetime) -> str:
-    """Return the certificate of a purpose's CA as signed by the cluster's CA.
+def vouched(newer: Pair, authority: Pair, now: datetime) -> str:
+    """Return the certificate of a newer CA as signed by an older one (cross-signed).
 
-    Shown along, it has a certificate of that purpose accepted by servers that do not know the purpose's CA yet.
+    Shown along, it has the newer one's certificates accepted by those who know the older one only.
     """
-    own = x509.load_pem_x509_certificate(purpose.certificate.encode())
+    own = x509.load_pem_x509_certificate(newer.certificate.encode())
     ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     certificate = (
-        _builder(own.subject, ca.subject, _private_key(purpose).public_key(), now, LIFE)
+        _builder(own.subject, ca.subject, _private_key(newer).public_key(), now, LIFE)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(authority=True), critical=True)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)

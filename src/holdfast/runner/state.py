@@ -97,7 +97,7 @@ async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, 
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
     stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
     (folder / STAMP).write_text(json.dumps(asdict(stamp)) + "\n")
-    releases = {path.name: path for path in (folder / RELEASES).glob("*.tar.gz")}
+    releases = {path.name + _suffix(key): path for path in (folder / RELEASES).glob("*.tar.gz")}
     request = {"names": [CURRENT, *releases], "stamp": asdict(stamp)}
     small = {CURRENT: base64.b64encode(seal(key, packed(_small_files(folder)))).decode()}
 
@@ -222,8 +222,10 @@ async def _open(
         if read_stamp(folder).number > stamp.number:
             raise RunError(f"{folder} is newer than the state of {stamp.at} that is kept: nothing was changed")
         (fresh / RELEASES).mkdir()
-        for release in sorted({*names} - {CURRENT, *_names(folder / RELEASES)}):
-            (fresh / RELEASES / release).write_bytes(unseal(key, await read(release)))
+        kept = {name.removesuffix(_suffix(key)): name for name in sorted(names)}
+        for release in sorted(kept.keys() - _names(folder / RELEASES)):
+            if release.endswith(".tar.gz"):
+                (fresh / RELEASES / release).write_bytes(unseal(key, await read(kept[release])))
         # The stamp last: a folder that got only a part must still count as stale.
         files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in without)
         _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
@@ -263,6 +265,11 @@ def unseal(key: str, data: bytes) -> bytes:
         return AESGCM(_cipher_key(key)).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
     except InvalidTag:
         raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced") from None
+
+
+def _suffix(key: str) -> str:
+    """Return how the names of sealed releases end. Copies go by names: a new key must make them all anew."""
+    return "." + sha256(f"holdfast names {plain_key(key)}".encode()).hexdigest()[:8]
 
 
 def _cipher_key(key: str) -> bytes:

@@ -9,12 +9,15 @@ import tempfile
 from datetime import datetime
 from pathlib import Path
 
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_private_key
+
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
 from holdfast.design.load import small_text
 from holdfast.model.errors import KnownError
-from holdfast.model.parts import GIVEN, OWN_NAMES, Certificate, Secret, value
+from holdfast.model.parts import GIVEN, LAB_KEY, OWN_NAMES, Certificate, Secret, value
 from holdfast.model.quoting import systemd_value
+from holdfast.model.rotation import PHASE, Phase, new, old
 from holdfast.runner.authority import (
     Pair,
     can_renew,
@@ -23,10 +26,13 @@ from holdfast.runner.authority import (
     issue,
     new_authority,
     renewed_authority,
+    successor,
     vouched,
 )
 
 FOLDER = ".holdfast"
+# In that folder, while it has a lab.
+LAB_KEY_FILE = "ssh/id_ed25519"
 CA = "pki/ca"
 # The CA's certificate as people import it.
 PEOPLE = "pki/people"
@@ -93,7 +99,12 @@ class Vault:
             self._provide_secret(secret)
         here = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
         here |= {each.name: systemd_value(self._values[each.name]) for each in design.secrets() if each.given}
-        return self._values | here
+        if design.spec.ssh.operators:
+            here[LAB_KEY] = "" if design.spec.ssh.key else _lab_key(self.path.parent / LAB_KEY_FILE)
+        # A secret that joins the design during a rotation has one value only.
+        late = design.secrets() if self.phase.overlaps else ()
+        alike = {form(each.name): self._values[each.name] for each in late for form in (old, new)}
+        return alike | self._values | here
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return what servers get to keep their certificates by, and whom they trust."""
@@ -112,12 +123,54 @@ class Vault:
             apart = {name: pair for name, pair in authorities.items() if name != CA}
             vouchers |= {name: vouched(pair, first, now) for name, pair in apart.items()}
             here |= {f"{name}.crt": pair.certificate + first.certificate for name, pair in apart.items()}
+        replaced = {name: pair for name in names if (pair := self._pair(old(name)))} if self.phase.overlaps else {}
+        for name, before in replaced.items():
+            here[f"{name}.crt"] = before.certificate + self._values[new(f"{name}.crt")]
         for wanted in every:
             authority = authorities[wanted.authority]
             here[f"{wanted.issuer}.pem"] = self._issuer(wanted, authority, now).pem
             here |= {name: value(name) for name in (f"{wanted.name}.crt", f"{wanted.name}.key")}
             here[f"{wanted.name}.pem"] = issue(authority, wanted, now).pem + vouchers[wanted.authority]
+            if wanted.browsers and self.phase is Phase.SWITCH:
+                here[f"{wanted.name}.pem"] += vouched(authority, replaced[wanted.authority], now)
         return here
+
+    @property
+    def phase(self) -> Phase:
+        """The phase of a rotation that the servers are in, or are being brought to."""
+        return Phase(self._values.get(PHASE, ""))
+
+    def advance(self, design: Design, now: datetime) -> None:
+        """Go to the next phase of a rotation (in memory). Every server must have finished the present one."""
+        phase, values = self.phase.following, self._values
+        values[PHASE] = phase.value
+        if phase is Phase.ACCEPT:
+            for name, text in self._successors(design, now).items():
+                values |= {old(name): values[name], new(name): text}
+        elif phase is Phase.SWITCH:
+            values[old(f"{PEOPLE}.crt")] = values[f"{PEOPLE}.crt"]
+            values |= {name: values[new(name)] for name in values if new(name) in values}
+        elif phase is Phase.NONE:
+            over = (PHASE, old(""), new(""))
+            self._values = {name: text for name, text in values.items() if not name.startswith(over)}
+
+    def _successors(self, design: Design, now: datetime) -> dict[str, str]:
+        """Return new passwords, and a new CA for each one here: one that is out of use may come back with a layer."""
+        found = {each.name: _password(each.length) for each in design.secrets() if each.rotates}
+        for name in (each.removesuffix(".key") for each in self._values if each.startswith((f"{CA}.", f"{CA}/"))):
+            if before := self._pair(name):
+                after = successor(before, now)
+                found |= {f"{name}.crt": after.certificate, f"{name}.key": after.key}
+        return found
+
+    def forget_recovery_key(self) -> None:
+        """Have a new recovery key made; the servers' copies are sealed with it at the next change."""
+        self._values.pop(RECOVERY, None)
+
+    def unused(self, design: Design) -> tuple[str, ...]:
+        """Return the names of the secrets that are left from layers which a design no longer has."""
+        names = self._values.keys() - {each.name for each in design.secrets()}
+        return tuple(sorted(name for name in names if not name.startswith(("pki/", "vault/", "rotation/", GIVEN))))
 
     @property
     def is_apart(self) -> bool:
@@ -150,7 +203,7 @@ class Vault:
         return {
             text: name
             for name, text in self._values.items()
-            if not name.endswith(".crt") and name not in (ID, CLUSTER) and len(text) >= SECRET_LENGTH
+            if not name.endswith(".crt") and name not in (ID, CLUSTER, PHASE) and len(text) >= SECRET_LENGTH
         }
 
     @property
@@ -172,6 +225,8 @@ class Vault:
         try:
             with os.fdopen(handle, "w") as file:
                 json.dump(self._values, file, indent=1, sort_keys=True)
+                file.flush()
+                os.fsync(handle)
             Path(name).replace(self.path)
         except BaseException:
             with contextlib.suppress(OSError):
@@ -183,7 +238,7 @@ class Vault:
     def _export_ca(self) -> None:
         # For browsers and clients: the CA's certificate is public. The first apply makes it.
         if for_people := self._values.get(f"{PEOPLE}.crt"):
-            (self.path.parent / "ca.crt").write_text(for_people)
+            (self.path.parent / "ca.crt").write_text(for_people + self._values.get(old(f"{PEOPLE}.crt"), ""))
 
     def _provide_secret(self, secret: Secret) -> None:
         if secret.given:
@@ -191,7 +246,7 @@ class Vault:
         if secret.file:
             self._values[secret.name] = self._read(secret)
         elif len(self._values.get(secret.name, "")) != secret.length:
-            self._values[secret.name] = "".join(secrets.choice(_ALPHABET) for _ in range(secret.length))
+            self._values[secret.name] = _password(secret.length)
 
     def _read(self, secret: Secret) -> str:
         path = self.path.parent.parent / secret.file
@@ -220,6 +275,17 @@ class Vault:
 
     def _keep(self, name: str, pair: Pair) -> None:
         self._values |= {f"{name}.crt": pair.certificate, f"{name}.key": pair.key}
+
+
+def _password(length: int) -> str:
+    return "".join(secrets.choice(_ALPHABET) for _ in range(length))
+
+
+def _lab_key(path: Path) -> str:
+    if not path.exists():
+        return ""
+    public = load_ssh_private_key(path.read_bytes(), None).public_key()
+    return f"{public.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()} holdfast-lab\n"
 
 
 def private_folder(path: Path) -> None:

@@ -36,6 +36,7 @@ class Address:
     """Where a machine is and who we are there; ``known_keys`` is the file of host keys seen before.
 
     ``patience_s``: a connection over which nothing comes for so long is given up.
+    ``listed``: if there are any, only these public keys are used to log in.
     """
 
     host: str
@@ -45,6 +46,7 @@ class Address:
     key: Path | None
     known_keys: Path
     patience_s: float = 15.0
+    listed: tuple[str, ...] = ()
 
 
 class Wire(Protocol):

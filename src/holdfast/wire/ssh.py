@@ -5,9 +5,11 @@ import contextlib
 import json
 import shlex
 import socket
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
+from base64 import b64decode
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from holdfast.model.watch import Output
 from holdfast.wire.base import Address, WireError
@@ -17,6 +19,10 @@ from holdfast.wire.client import asyncssh
 DIAL_TIMEOUT_S = 3.0
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
+_ONLY_LISTED = (
+    "only keys in ssh.operators are tried, so that you cannot lock yourself out: list the key that you use now, "
+    "or ask a colleague to apply your new one"
+)
 _KEY_EXCHANGE = ["curve25519-sha256"]
 
 
@@ -202,7 +208,8 @@ async def _explained(where: Address) -> AsyncIterator[None]:
             f"if the machine was rebuilt or replaced on purpose: holdfast replace {where.host}"
         ) from None
     except asyncssh.PermissionDenied:
-        raise WireError(f"{where.host} ({where.address}): SSH refuses the key of user {where.user}") from None
+        hint = f"; {_ONLY_LISTED}" if where.listed else ""
+        raise WireError(f"{where.host} ({where.address}): SSH refuses the key of user {where.user}{hint}") from None
     except (asyncssh.Error, OSError) as error:
         raise WireError(
             f"{where.host} ({where.address}): {error.strerror if isinstance(error, OSError) else error}"
@@ -236,4 +243,19 @@ async def _open(where: Address, known: KnownKeys, line: socket.socket) -> asyncs
         "preferred_auth": ["publickey"],
     }
     own_key = {"client_keys": [str(where.key)], "agent_path": None, "config": None} if where.key else {}
-    return await asyncssh.connect(where.address, **common, **own_key)
+    return await asyncssh.connect(
+        where.address, **common, **(_only_listed(where, own_key) if where.listed else own_key)
+    )
+
+
+def _only_listed(where: Address, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return options by which neither a file nor the agent offers a key that is not listed."""
+    listed = [b64decode(line.split()[1]) for line in where.listed]
+    usual = asyncssh.SSHClientConnectionOptions(host=where.address, username=where.user, **{"config": (), **options})
+    own = [pair for pair in usual.client_keys or () if pair.public_data in listed]
+    # To the library an empty list means the usual files, and None means no agent either. So it gets a useless key.
+    return {
+        **options,
+        "client_keys": own or [asyncssh.generate_private_key("ssh-ed25519")],
+        "agent_identities": listed,
+    }

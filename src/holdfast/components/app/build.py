@@ -108,11 +108,11 @@ def account(layer: Layer) -> str:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
     layer, options = context.layer, options_of(context.layer)
-    content = render(__package__, "app.env.j2", variables=variables(context))
+    content = render(__package__, "app.env.j2", variables=variables(context)) + context.spec.rotation.comment
     web = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
     return (
         *(Package(name, unit(layer), masked=True) for name in _packages(options)),
-        *(Secret(secret(layer, name)) for name in options.secrets),
+        *(_generated(layer, name) for name in options.secrets),
         *(given(layer.name, name) for name in given_names(context)),
         user(layer),
         # Its releases hold what nobody else is to read, such as settings with passwords.
@@ -135,6 +135,12 @@ def build(context: Context) -> tuple[Part, ...]:
         Unit(unit(layer), timeout_s=restart_s(layer)),
         *worker_parts(context),
     )
+
+
+def _generated(layer: Layer, variable: str) -> Secret:
+    command = f"holdfast secret set {variable} --app {layer.name}"
+    why = f"the application may have stored it, or encrypted data with it. If it can take a new one: {command}"
+    return Secret(secret(layer, variable), kept=why)
 
 
 def _settings(layer: Layer) -> Iterator[Part]:

@@ -1,9 +1,12 @@
 """What an application finds in its environment."""
 
+from dataclasses import replace
+
 from holdfast.components.app.spec import REGISTRY_PASSWORD, caches, called, options_of, port_of, shards
 from holdfast.model.component import Context
 from holdfast.model.parts import given, literal, value
 from holdfast.model.quoting import systemd_value
+from holdfast.model.rotation import Phase, new
 from holdfast.model.spec import Layer
 from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
@@ -44,8 +47,11 @@ def _database(context: Context) -> dict[str, str]:
     if not servers or not routes:
         return {}
     account, terms, route = servers[0].need.account, servers[0].offer.terms, routes[0].offer
-    password = value(terms.secret(account))
-    return dict(terms.environment(SqlLogin(account, password, route.port, route.terms.replica_port, AUTHORITY)))
+    login = SqlLogin(account, value(terms.secret(account)), route.port, route.terms.replica_port, AUTHORITY)
+    if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
+        # In the next phase the account's password changes, and only then the application, which starts later.
+        login = replace(login, stand_in=terms.stand_in(account), password=value(new(terms.secret(account))))
+    return dict(terms.environment(login))
 
 
 def _caches(context: Context) -> dict[str, str]:

@@ -2,12 +2,13 @@
 
 from holdfast.model import remains
 from holdfast.model.component import Context, Declaration
-from holdfast.model.parts import OWN_NAMES, Effect, File, Package, Part, Step, Unit, value
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, value
+from holdfast.model.spec import Host, Layer, Spec, Ssh
 from holdfast.model.templates import program, render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"
 RESERVE = "/usr/local/lib/holdfast/base-reserve"
+OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/operators"
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
 # What packages' own scripts ask before they start, stop or restart anything.
 POLICY = "/usr/sbin/policy-rc.d"
@@ -34,6 +35,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_clock(),
         *_journal(),
         *_kernel(),
+        *_operators(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2"), mode=0o755),
         File(RESERVE, program(__package__, "reserve"), mode=0o755),
         File(remains.PROGRAM, program(__package__, "put_aside"), mode=0o755),
@@ -47,6 +49,21 @@ def _updates() -> tuple[Part, ...]:
         File(POLICY, render(__package__, "policy.sh.j2"), mode=0o755, early=True),
         File("/etc/needrestart/conf.d/holdfast.conf", render(__package__, "needrestart.conf.j2"), early=True),
         File("/etc/apt/apt.conf.d/90holdfast", render(__package__, "apt.conf.j2"), early=True),
+    )
+
+
+def _operators(ssh: Ssh) -> tuple[Part, ...]:
+    if not ssh.operators:
+        return ()
+    keys = "".join(f"{key} {name}\n" for name, key in ssh.operators.items())
+    return (
+        File(KEYS, keys + value(LAB_KEY)),
+        File(OPERATORS, program(__package__, "operators"), mode=0o755),
+        Step(
+            f"SSH keys of {', '.join(ssh.operators)} only",
+            (OPERATORS, "settle", ssh.user, KEYS),
+            (OPERATORS, "check", ssh.user, KEYS),
+        ),
     )
 
 

@@ -74,7 +74,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("libjs-chart.js"),
         User(NAME),
         Directory(FOLDER),
-        File(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
+        _restarting(f"{FOLDER}/ca.crt", value("pki/ca.crt")),
         _own("client.pem", f"{value(f'pki/metrics/{host}.crt')}\n{value(f'pki/metrics/{host}.key')}\n"),
         *(_certificate(context) if page.public else ()),
         Secret(SESSIONS, length=48),
@@ -104,7 +104,7 @@ def _certificate(context: Context) -> Iterable[Part]:
     floating = (spec.entry.vip,) if spec.entry.vip else ()
     hosts = place(spec, context.layer)
     addresses = (*floating, *(spec.host(each).address for each in hosts))
-    yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses)
+    yield Certificate(CERTIFICATE, spec.name, (*hosts, *spec.domains), addresses, browsers=True)
     yield _own("page.pem", f"{value(f'{CERTIFICATE}.crt')}\n{value(f'{CERTIFICATE}.key')}\n")
 
 

@@ -133,6 +133,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
 
 
 def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
+    passwords = {name: context.spec.rotation.accepted(secret(name)) for name in accounts(context)}
     at_start, at_once = parameters(options_of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
@@ -141,7 +142,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Directory(CONFIGURATION),
         *certificates(context.host.name, UNIT, Effect.RELOAD),
         *tools,
-        _private(ACCOUNTS, json.dumps({name: value(secret(name)) for name in accounts(context)}) + "\n"),
+        _private(ACCOUNTS, json.dumps(passwords) + "\n"),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
         File(
             PARAMETERS,
@@ -191,7 +192,9 @@ def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
         for name, content in {"ca.crt": authority, "host.crt": f"{own}.crt", "host.key": f"{own}.key"}.items():
-            yield _private(f"{folder}/{name}", value(content), unit, effect)
+            # Only a restart is sure to make the group forget a CA.
+            needed = Effect.RESTART if content == "pki/ca/sql.crt" else effect
+            yield _private(f"{folder}/{name}", value(content), unit, needed)
 
 
 def _private(path: str, content: str, unit: str = "", effect: Effect = Effect.NONE) -> File:

@@ -194,4 +194,4 @@ def _cluster_made(context: Context, options: NginxOptions) -> Certificate:
     # The short name is for people only, and X.509 allows 64 characters.
     common = next(name for name in (*names, context.spec.name) if len(name) <= 64)
     # One certificate for all edge hosts: a client must see the same one whoever holds the address.
-    return Certificate("pki/edge", common, (*names, LOCAL_NAME), addresses)
+    return Certificate("pki/edge", common, (*names, LOCAL_NAME), addresses, browsers=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from holdfast.components.pgbackrest.spec import logged_hosts, served
 from holdfast.components.pgbackrest.storage import settings
+from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
@@ -65,7 +66,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("pgbackrest"),
         Package("python3"),
-        Secret(KEY, length=48),
+        Secret(KEY, length=48, kept=KEY_IS_KEPT),
         Directory(FOLDER),
         Directory(TLS, owner=user, group=user, mode=0o700),
         Directory(LIBRARY),

@@ -15,6 +15,7 @@ from holdfast.components.postgres.names import (
     api_url,
     names_of,
     own_names,
+    stand_in,
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.settings import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic
@@ -22,6 +23,7 @@ from holdfast.components.postgres.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.programs import dcs_client, digest, launcher, package
+from holdfast.model.rotation import Phase, new
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
@@ -198,7 +200,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
         File(names.restart, _json(at_restart)),
         File(
             names.roles,
-            _roles(names, accounts(context)),
+            _roles(names, accounts(context), context.spec.rotation),
             owner="postgres",
             group="postgres",
             mode=0o600,
@@ -223,7 +225,7 @@ def _json(data: object) -> str:
 
 
 def _patroni(context: Context, shared: dict[str, Any]) -> str:
-    names = own_names(context)
+    names, overlaps = own_names(context), context.spec.rotation.overlaps
     return render(
         __package__,
         "patroni.yml.j2",
@@ -235,7 +237,7 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
         dcs=_dcs(context),
         peers=[peer.address for peer in context.peers],
         clients=_clients(context),
-        accounts=accounts(context),
+        accounts={each: f"{each},{stand_in(each)}" if overlaps else each for each in accounts(context)},
         initdb=INITDB,
         archive=_archive(context),
         first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
@@ -279,7 +281,7 @@ def _clients(context: Context) -> list[str]:
     return sorted({context.host.address, *(context.spec.host(name).address for name in hosts)})
 
 
-def _roles(names: Names, owners: tuple[str, ...]) -> str:
+def _roles(names: Names, owners: tuple[str, ...], rotation: Phase) -> str:
     roles = [
         {"name": "replicator", "password": value(f"{names.secrets}/replicator"), "attributes": "LOGIN REPLICATION"},
         {"name": "rewinder", "password": value(f"{names.secrets}/rewinder"), "attributes": "LOGIN"},
@@ -288,6 +290,9 @@ def _roles(names: Names, owners: tuple[str, ...]) -> str:
             for each in owners
         ),
     ]
+    for each in owners if rotation.overlaps else ():
+        password = value(new(f"{names.secrets}/{each}"))
+        roles.append({"name": stand_in(each), "password": password, "attributes": "LOGIN", "acts_as": each})
     return _json({"roles": roles})
 
 

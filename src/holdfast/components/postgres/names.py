@@ -172,3 +172,8 @@ def own_names(context: Context) -> Names:
 def api_url(context: Context) -> str:
     """Return where Patroni's API of a member answers."""
     return f"https://{context.host.address}:{own_names(context).api_port}"
+
+
+def stand_in(account: str) -> str:
+    """Return the role that logs in for an account during a rotation. No account has a hyphen in its name."""
+    return f"{account}-rotation"

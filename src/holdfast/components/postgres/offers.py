@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from holdfast.components.postgres.alerts import ALERTS
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS
-from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names
+from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
@@ -31,6 +31,7 @@ def _sql(names: Names) -> SqlTerms:
         secrets=names.secrets,
         dialect=DIALECT,
         dumps=DUMPS,
+        stand_in=stand_in,
         migrations=Migrations(program(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )
 
@@ -44,7 +45,7 @@ def environment(login: SqlLogin) -> Mapping[str, str]:
 
 
 def _url(login: SqlLogin, port: int) -> str:
-    server = f"postgresql://{login.account}:{login.password}@{login.host}:{port}"
+    server = f"postgresql://{login.stand_in or login.account}:{login.password}@{login.host}:{port}"
     return f"{server}/{login.account}?sslmode=verify-full&sslrootcert={login.authority}"
 
 

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.components.restic.spec import has_database, owners, sources
+from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
@@ -57,17 +58,11 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("restic"),
         Package("python3"),
-        Secret(KEY, length=48),
+        Secret(KEY, length=48, kept=KEY_IS_KEPT),
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
-        File(f"{FOLDER}/ca.crt", value("pki/ca/saved-files.crt")),
-        File(
-            f"{FOLDER}/host.pem",
-            f"{value(f'pki/saved-files/{host}.crt')}\n{value(f'pki/saved-files/{host}.key')}\n",
-            mode=0o600,
-            sensitive=True,
-        ),
+        *_certificates(host, keeps),
         *(part for each in every for part in _storage(each)),
         _settings(context, every),
         launcher("restic-files", f"{PACKAGE} "),
@@ -79,6 +74,14 @@ def build(context: Context) -> tuple[Part, ...]:
             for name in owners(context.spec, host)
         ),
     )
+
+
+def _certificates(host: str, keeps: bool) -> Iterable[Part]:
+    # The server reads them at its start, and does not end while clients keep coming.
+    unit, effect = (SERVER, Effect.RELOAD) if keeps else ("", Effect.NONE)
+    own = f"{value(f'pki/saved-files/{host}.crt')}\n{value(f'pki/saved-files/{host}.key')}\n"
+    yield File(f"{FOLDER}/ca.crt", value("pki/ca/saved-files.crt"), unit=unit, effect=effect)
+    yield File(f"{FOLDER}/host.pem", own, mode=0o600, unit=unit, effect=effect, sensitive=True)
 
 
 def _storage(each: Repository) -> Iterable[Part]:

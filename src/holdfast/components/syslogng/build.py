@@ -59,6 +59,7 @@ def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
         files=[_file(each.offer.terms) for each in context.bound(LogFileTerms)],
         shown=LINE_MAX_BYTES,
     )
+    text += context.spec.rotation.comment
     yield File(config, text, owner=NAME, group=NAME, mode=0o600, sensitive=True, unit=unit, effect=Effect.RESTART)
     service = render(__package__, "sender.service.j2", name=NAME, to=to, config=config)
     yield File(f"/etc/systemd/system/{unit}", service, unit=unit, effect=Effect.RESTART)

@@ -125,11 +125,16 @@ def _addresses(spec: Spec, names: tuple[str, ...]) -> list[str]:
 def _server(context: Context) -> tuple[Part, ...]:
     options, names = options_of(context.layer), names_of(context.layer)
     unit, folder = names.server, names.folder
-    values = {"host": context.host, "options": options, "min_replicas": min_replicas(context.layer), **_named(names)}
+    values = {
+        "host": context.host,
+        "options": options,
+        "min_replicas": min_replicas(context.layer),
+        **_named(context),
+    }
     return (
         Package("valkey-server"),
         *_certificate(context, f"{folder}/tls", unit),
-        _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(names)),
+        _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
         _drop_in(names, unit, "server.service.j2"),
         Unit(unit),
@@ -139,21 +144,23 @@ def _server(context: Context) -> tuple[Part, ...]:
 def _sentinel(context: Context) -> tuple[Part, ...]:
     names = names_of(context.layer)
     unit, folder, warned = names.sentinel, names.folder, names.script("warned")
-    values = {"host": context.host, "warned": warned, **_named(names)}
+    values = {"host": context.host, "warned": warned, **_named(context)}
     return (
         Package("valkey-sentinel"),
         *_certificate(context, f"{folder}/sentinel-tls", unit),
         File(warned, _warned(context), mode=0o755),
-        _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(names)),
+        _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
         _drop_in(names, unit, "sentinel.service.j2", peers=[peer.address for peer in context.peers]),
         Unit(unit),
     )
 
 
-def _named(names: Names) -> dict[str, object]:
+def _named(context: Context) -> dict[str, object]:
+    names, rotation = names_of(context.layer), context.spec.rotation
+    accepted = {user: " ".join(f">{each}" for each in rotation.accepted(names.secret(user))) for user in USERS}
     passwords = {user: value(names.secret(user)) for user in USERS}
-    return {"names": names, "password": passwords, "check_key": CHECK_KEY}
+    return {"names": names, "password": passwords, "accepted": accepted, "check_key": CHECK_KEY}
 
 
 def _private(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:

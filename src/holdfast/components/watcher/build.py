@@ -119,7 +119,8 @@ def programs() -> tuple[Part, ...]:
 def _certificates(names: Names, host: str) -> Iterable[File]:
     """Return by what it is known to the dcs and to the database's API, and by whom these are."""
     for use, purpose, authority in (("store", "dcs", "pki/ca/dcs.crt"), ("database", "sql", "pki/ca.crt")):
-        yield _certificate(names, f"{use}-ca.crt", authority)
+        # A reload adds to the CAs that it trusts; only a restart makes it forget one.
+        yield _restarting(names, f"{names.tls}/{use}-ca.crt", value(authority))
         yield _certificate(names, f"{use}.crt", f"pki/{purpose}/{host}.crt")
         yield _certificate(names, f"{use}.key", f"pki/{purpose}/{host}.key", mode=0o600)
 

@@ -1,6 +1,7 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Databases and their owners: galera-tool accounts FACTS apply|check"""
 
+import re
 import sys
 import time
 from hashlib import sha1
@@ -21,10 +22,13 @@ def hashed(password: str) -> str:
     return "*" + sha1(sha1(password.encode()).digest()).hexdigest().upper()  # noqa: S324
 
 
-def statements(name: str, password: str) -> tuple[str, ...]:
+def statements(name: str, *passwords: str) -> tuple[str, ...]:
     """Return what gives a user a database of the same name, and one beside it into which dumps are loaded."""
     user = f"{quoted(name)}@'%'"
-    proof = f"IDENTIFIED VIA mysql_native_password USING {quoted(hashed(password))}"
+    # Two during a rotation.
+    proof = "IDENTIFIED VIA " + " OR ".join(
+        f"mysql_native_password USING {quoted(hashed(each))}" for each in passwords
+    )
     return (
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {proof}",
@@ -39,17 +43,19 @@ def patterns(name: str) -> tuple[str, str]:
     return own, f"{own}-import"
 
 
-def missing(session: Session, wanted: dict[str, str]) -> list[str]:
+def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
     """Return the accounts that are not as they should be. Raises SilentError, StatementError."""
-    proof = "JSON_VALUE(Priv, '$.authentication_string')"
+    proof = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
     rows = session.ask(f"SELECT CONCAT(User, ' ', {proof}) FROM mysql.global_priv WHERE Host = '%'", LIMIT_S)  # noqa: S608
     databases = session.ask("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA", LIMIT_S)
     grants = session.ask("SELECT CONCAT(User, ' ', Db) FROM mysql.db WHERE Host = '%'", LIMIT_S)
-    known = {user: proof for user, _, proof in (row.partition(" ") for row in rows)}
+    known = {
+        user: set(re.findall(r"\*[0-9A-F]{40}", proof)) for user, _, proof in (row.partition(" ") for row in rows)
+    }
     return [
         name
         for name, each in wanted.items()
-        if known.get(name) != hashed(each)
+        if known.get(name) != set(map(hashed, each))
         or name not in databases
         or not {f"{name} {pattern}" for pattern in patterns(name)} <= {*grants}
     ]
@@ -75,7 +81,7 @@ def main(facts: Facts, act: str) -> None:
         sys.exit(1 if missing(session, wanted) else 0)
     wait_for_server(facts)
     for name in missing(session, wanted):
-        for statement in statements(name, wanted[name]):
+        for statement in statements(name, *wanted[name]):
             session.ask(statement, timeout_s=20.0)
 
 

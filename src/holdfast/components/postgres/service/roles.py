@@ -3,6 +3,8 @@
 
 The leader makes them, replicas receive them. Passwords leave this process only as SCRAM verifiers, so neither the
 server nor its log nor the process list ever sees one.
+
+A role has one password. While that is replaced, applications log in as a stand-in whose sessions act as the role.
 """
 
 import base64
@@ -14,7 +16,7 @@ import secrets
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +30,9 @@ LOOK = """SELECT json_build_object(
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
     'open', (SELECT json_agg(datname) FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
-# A role as it is wanted: name, password, attributes, and the database that it has, if any.
+# How the name of a stand-in ends.
+STAND_IN = "-rotation"
+# A role as it is wanted: name, password, attributes; the database that it has, or the role that it acts as.
 Role = Mapping[str, str]
 Found = Mapping[str, Any]
 
@@ -89,9 +93,41 @@ def has_database(role: Role, found: Found) -> bool:
     return name is None or (found["owners"].get(name) == role["name"] and name not in found["open"])
 
 
-def is_right(roles: Iterable[Role], found: Found) -> bool:
+def retired(roles: Sequence[Role], found: Found) -> list[str]:
+    """Return the roles whose stand-in is there and no longer wanted."""
+    wanted = {each["name"] for each in roles}
+    return sorted(each for each in wanted if each + STAND_IN in found["roles"].keys() - wanted)
+
+
+def is_right(roles: Sequence[Role], found: Found) -> bool:
     """Tell whether nothing is left to do here."""
-    return found["replica"] or all(has_password(each, found) and has_database(each, found) for each in roles)
+    if found["replica"]:
+        return True
+    return all(has_password(each, found) and has_database(each, found) for each in roles) and not retired(
+        roles, found
+    )
+
+
+def acting_as(stand_in: str, owner: str) -> str:
+    """Return what gives a new role the rights and settings of an owner, who also owns all that it makes."""
+    new, old = (f"{literal(name(each))}::regrole" for each in (stand_in, owner))
+    # Settings such as search_path are not inherited, and no statement copies them.
+    return f"""GRANT {name(owner)} TO {name(stand_in)};
+        INSERT INTO pg_db_role_setting
+            SELECT setdatabase, {new}, setconfig FROM pg_db_role_setting WHERE setrole = {old};
+        ALTER ROLE {name(stand_in)} SET role = {literal(owner)};"""  # noqa: S608
+
+
+def removal(owner: str) -> str:
+    """Return what removes the stand-in of an owner, and ends its sessions."""
+    role = owner + STAND_IN
+    return f"""\\connect {name(owner)}
+        SET search_path = pg_catalog;
+        SET ROLE NONE;
+        SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {literal(role)};
+        REASSIGN OWNED BY {name(role)} TO {name(owner)};
+        DROP OWNED BY {name(role)};
+        DROP ROLE {name(role)};"""  # noqa: S608
 
 
 def statements(role: Role, found: Found) -> list[str]:
@@ -100,7 +136,10 @@ def statements(role: Role, found: Found) -> list[str]:
     if not has_password(role, found):
         password = literal(verifier(role["password"], secrets.token_bytes(16)))
         verb = "ALTER" if role["name"] in found["roles"] else "CREATE"
-        made.append(f"{verb} ROLE {name(role['name'])} {role['attributes']} PASSWORD {password};")
+        text = f"{verb} ROLE {name(role['name'])} {role['attributes']} PASSWORD {password};"
+        if verb == "CREATE" and "acts_as" in role:
+            text = f"BEGIN; {text} {acting_as(role['name'], role['acts_as'])} COMMIT;"
+        made.append(text)
     if not has_database(role, found):
         database = name(role["database"])
         verb, how = ("ALTER", "OWNER TO") if role["database"] in found["owners"] else ("CREATE", "OWNER")
@@ -121,13 +160,15 @@ def look_patiently(facts: Facts) -> Found:
             time.sleep(0.5)
 
 
-def apply(facts: Facts, roles: Iterable[Role]) -> None:
+def apply(facts: Facts, roles: Sequence[Role]) -> None:
     """Make what is missing. Raises RuntimeError."""
     found = look_patiently(facts)
     if not is_right(roles, found):
         for role in roles:
             for text in statements(role, found):
                 sql(facts, text)
+        for owner in retired(roles, found):
+            sql(facts, removal(owner))
 
 
 def main(path: str, verb: str, file: str) -> None:

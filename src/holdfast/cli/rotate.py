@@ -1,0 +1,101 @@
+"""The verb that replaces a cluster's passwords, keys and certificate authorities."""
+
+import asyncio
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.changes import refuse_silence
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
+from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.design.design import Design
+from holdfast.model.errors import UsageError
+from holdfast.model.rotation import Phase
+from holdfast.runner import rotation
+from holdfast.runner.authority import LIFE, RENEW_BEFORE
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.site import RunError
+from holdfast.runner.state import KEY_VARIABLE
+from holdfast.views.tables import plan_lines
+
+GO_ON = "holdfast rotate goes on from there; old secrets are valid until it has ended"
+
+
+def rotate(
+    keep_recovery_key: Annotated[
+        bool, typer.Option("--keep-recovery-key", help="Leave the recovery key as it is. Never after a theft.")
+    ] = False,
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = 180.0,
+) -> None:
+    """Replace the generated passwords, all certificates, their CAs and the recovery key while the cluster serves.
+
+    Every host must answer. After an interruption, run it again from any computer. It names the secrets that it cannot
+    replace. If a laptop was stolen, first remove its key from ssh.operators and apply.
+    """
+    cluster = cluster_of(file, open_design(file), timeout_s)
+    begins = cluster.vault.phase is Phase.NONE
+    new_key = begins and not keep_recovery_key
+    if new_key and os.environ.get(KEY_VARIABLE):
+        raise UsageError(
+            f"{KEY_VARIABLE} is set, as in a CI job, and a new recovery key would be lost with the job's folder: "
+            "say --keep-recovery-key, or unset the variable if this is your own computer"
+        )
+    rest = asyncio.run(cluster.plan())
+    refuse_silence(rest, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it")
+    if not rest.empty:
+        if begins:
+            raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")
+        show(plan_lines(rest, False))
+    show("\n".join(_forecast(cluster, new_key)))
+    confirm(f"Rotate the secrets of cluster {cluster.design.spec.name}?", yes)
+    if new_key:
+        # First of all: the old key must never open a copy that has the new secrets.
+        cluster.vault.forget_recovery_key()
+        say("from phase 1 on, only this folder has the new recovery key: write it down then (holdfast state key)")
+
+    def cluster_for(design: Design) -> Cluster:
+        return replace(cluster_of(file, design, timeout_s), vault=cluster.vault)
+
+    try:
+        with under_way(GO_ON):
+            asyncio.run(rotation.rotate(cluster, rest, cluster_for))
+    except RunError as error:
+        raise RunError(f"{error}\n{GO_ON}") from error
+    say("\n".join(_afterwards(cluster, keep_recovery_key)))
+
+
+def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
+    design = cluster.design
+    yield f"replaced: {len(design.certificates())} certificates and their CAs" + ", the recovery key" * new_key
+    if passwords := [each.name for each in design.secrets() if each.rotates]:
+        yield f"  passwords: {', '.join(passwords)}"
+    for phase, components in rotation.restarts(design).items():
+        yield rotation.AIMS[phase]
+        if components:
+            yield f"  restarts one member at a time, a leader after it has handed over: {', '.join(components)}"
+    yield from _left_alone(cluster)
+
+
+def _left_alone(cluster: Cluster) -> Iterator[str]:
+    for name, why in dict(rotation.left_alone(cluster)).items():
+        yield f"not replaced: {name}: {why}"
+    if operators := cluster.design.spec.ssh.operators:
+        yield f"not replaced: the SSH keys of {', '.join(operators)}: change ssh.operators, then holdfast apply"
+    else:
+        yield "not replaced: SSH keys. Whoever can log in can read the new secrets: list who may in ssh.operators"
+
+
+def _afterwards(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
+    yield "done: the old passwords and certificates are refused"
+    yield from _left_alone(cluster)
+    if any(each.browsers for each in cluster.design.certificates()):
+        days, path = (LIFE - RENEW_BEFORE).days, authority_file(cluster.file)
+        yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
+    if not keep_recovery_key:
+        yield "Write the recovery key on paper (holdfast state key), and give it to colleagues and CI jobs"
+    yield "Next, on the other operators' computers: holdfast join"

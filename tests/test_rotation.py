@@ -1,0 +1,116 @@
+"""A rotation: at no moment does a client show what a server refuses, and at its end nothing old is left."""
+
+import json
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from clikit import Desk, a_shop, released
+from holdfast.cli.common import open_design
+from holdfast.components.postgres.service import roles
+from holdfast.model.errors import Exit
+from holdfast.model.parts import File
+from holdfast.model.rotation import Phase
+from holdfast.runner import rotation
+from holdfast.runner.authority import now
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.manifest import content
+from holdfast.runner.vault import Vault
+from test_state import KEY, another, recovery_key
+
+pytestmark = pytest.mark.slow
+Values = dict[str, str]
+
+
+@pytest.fixture(scope="module")
+def phases(tmp_path_factory: pytest.TempPathFactory) -> list[Values]:
+    """All values, and the files of one host by path: before a rotation, in each phase, and after it."""
+    file = tmp_path_factory.mktemp("rotation") / "cluster.yaml"
+    a_shop(file.parent)
+    file.write_text(file.read_text().replace("  cache: {}", "  cache: {}\n  backup: {}"))
+    vault, found = Vault.beside(file), []
+    for _ in range(len(Phase) + 1):
+        design = open_design(file)
+        values = vault.values_for(design, now())
+        files = (part for each in design.on("a") for part in design.parts[each] if isinstance(part, File))
+        found.append(values | {each.path: content(each, values) for each in files})
+        vault.advance(design, now())
+        vault.save()
+    return found
+
+
+def trusts(authorities: str, chain: str) -> bool:
+    known = {each.subject for each in x509.load_pem_x509_certificates(authorities.encode())}
+    return any(each.issuer in known for each in x509.load_pem_x509_certificates(chain.encode()))
+
+
+def test_hosts_that_are_one_phase_apart_understand_each_other(phases: list[Values]) -> None:
+    for client, server in (*pairwise(phases), *pairwise(phases[::-1])):
+        assert trusts(server["pki/ca/dcs.crt"], client["pki/dcs/a.pem"])
+        assert trusts(client["pki/ca.crt"], server["pki/host/a.pem"])
+        assert f">{client['cache/app']} " in server["/etc/valkey/users.acl"]
+
+
+def test_an_application_logs_in_to_a_database_that_is_one_phase_ahead(phases: list[Values]) -> None:
+    for client, ahead in pairwise(phases):
+        user, password = client["/etc/holdfast/app.env"].split("postgresql://")[1].split("@")[0].split(":")
+        for server in (client, ahead):
+            known = json.loads(server["/etc/patroni/roles.json"])["roles"]
+            assert (user, password) in {(each["name"], each["password"]) for each in known}
+
+
+def test_nothing_old_is_left_but_the_key_of_the_backups(phases: list[Values]) -> None:
+    before, after = phases[0], "".join(phases[-1].values())
+    secret = {name: text for name, text in before.items() if name[0] != "/" and len(text) > 20 and "@@" not in text}
+    assert [name for name, text in secret.items() if text in after] == ["backup/key"]
+
+
+def test_only_browsers_get_time_to_learn_the_new_authority(phases: list[Values]) -> None:
+    before, _, switched, _, after = phases
+    assert trusts(before["pki/people.crt"], switched["pki/edge.pem"])
+    assert trusts(after["pki/people.crt"], switched["pki/edge.pem"])
+    assert not trusts(before["pki/ca.crt"], switched["pki/host/a.pem"])
+
+
+def test_a_stand_in_is_removed_when_it_is_no_longer_wanted() -> None:
+    found = {"roles": {"app": "", "app-rotation": "", "crop-rotation": ""}}
+    assert roles.retired([{"name": "app"}], found) == ["app"]
+    assert roles.retired([{"name": "app"}, {"name": "app-rotation"}], found) == []
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    a_shop(tmp_path / "ann")
+    return released(Desk(tmp_path / "ann", monkeypatch, capsys), "first", "second")
+
+
+def test_a_colleague_finishes_an_interrupted_rotation_with_the_new_key_only(desk: Desk) -> None:
+    async def ctrl_c_of_ann(cluster: Cluster) -> None:
+        if cluster.vault.phase is Phase.SWITCH and Path.cwd() == desk.folder:
+            raise KeyboardInterrupt
+
+    desk.monkeypatch.setattr(rotation, "_wait_until_healthy", ctrl_c_of_ann)
+    stolen = recovery_key(desk)
+    code, printed, said = desk.holdfast("rotate", "-y")
+    assert (code, "holdfast rotate goes on" in said) == (Exit.INTERRUPTED, True)
+    assert "handed over: app, etcd, watcher\n" in printed
+    key, bob = recovery_key(desk), another(desk)
+    for tried, expected in ((stolen, Exit.ERROR), (key, Exit.OK)):
+        bob.monkeypatch.setenv(KEY, tried)
+        assert bob.holdfast("join")[0] == expected
+    assert len(list(bob.folder.glob(".holdfast/releases/*.tar.gz"))) == 2
+    assert bob.holdfast("rotate", "-y")[0] == Exit.OK
+    assert recovery_key(bob) == key
+    assert "rotation/" not in (bob.folder / ".holdfast/vault.json").read_text()
+
+
+def test_nothing_begins_in_a_sick_cluster_without_a_host_or_where_the_new_key_would_be_lost(desk: Desk) -> None:
+    before = desk.files()
+    assert "not healthy" in desk.holdfast("rotate", "-y", "--timeout", "1")[2]
+    desk.down.add("c")
+    assert "could not rejoin" in desk.holdfast("rotate", "-y")[2]
+    desk.monkeypatch.setenv(KEY, recovery_key(desk))
+    assert "--keep-recovery-key" in desk.holdfast("rotate", "-y")[2]
+    assert desk.files() == before
