@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -129,7 +130,10 @@ def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
         admit(each, ann=news, bob=bobs)
     bob.holdfast("apply", "-y")
     assert "SSH refuses" in ann.holdfast("plan", expect=3).stderr
+    bob.holdfast("backup", "run", "-y")
     with all_replaced(shop, bob, measured), shop.customers(reads_per_s=5.0) as customers:
+        customers.shop_calmly()
+        before = datetime.now(UTC)
         rotate_until(bob, "phase 2 of 3", "changing haproxy")
         assert "not this cluster's recovery key" in join(new, recovery_key(ann), expect=1)
         join(new, recovery_key(bob))
@@ -139,9 +143,9 @@ def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
     measured("orders", customers.assert_nothing_lost())
     measured("failed requests", customers.failures())
     measured("longest time without an order (s)", customers.writes_gap_s())
-    # Replicas kept their connections so far: now they need the new password.
-    bob.holdfast("switchover", "-y")
-    bob.holdfast("backup", "run", "-y")
+    # Those data have the old passwords. And every replica has to connect anew.
+    bob.holdfast("restore", "--to", before.isoformat(), "-y", timeout_s=COMMAND_S)
+    assert not any(opened_by(shop, values_of(ann)).values())
     bob.ready()
     bob.holdfast("plan", "--exit-code")
     assert customers.failed_requests() == {}

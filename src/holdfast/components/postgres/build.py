@@ -131,6 +131,7 @@ def _facts(context: Context) -> dict[str, object]:
         "name": context.host.name,
         "url": api_url(context),
         "conninfo": names.conninfo(),
+        "roles": names.roles,
         "segment_mb": SEGMENT_MB,
         "run": f"/run/{names.runtime}",
         "upkeep": f"/run/{names.upkeep}",

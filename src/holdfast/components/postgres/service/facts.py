@@ -16,6 +16,7 @@ class Facts:
     ``conninfo``: what ``psql -d`` takes here. ``tls``: the folder of its certificates. ``run``: a folder for as long
     as Patroni runs; ``upkeep``: that of the program that a timer runs. ``dcs``: host:port of its members, the nearest
     first; below ``prefix`` are the database's keys. ``archive``: the program that has the backups, "" without any.
+    ``roles``: the file with the roles and their passwords.
 
     Files that tell something: ``held`` why this member waits while the cluster is restored, ``bootstrap_note`` how a
     new cluster gets its first data. ``unfinished`` is there while these are not whole, ``strict`` while commits wait
@@ -41,6 +42,7 @@ class Facts:
     gateway: str
     prefix: str
     archive: str
+    roles: str
 
 
 def read_facts(path: str) -> Facts:

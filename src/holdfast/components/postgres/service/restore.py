@@ -21,6 +21,7 @@ from typing import Any
 
 from holdfast.model.dcs import DcsError
 
+from . import roles
 from .api import Api, LateError, wait_until
 from .dcs import LEADER, RESTORE, RESTORES, Dcs, Note, dcs_of
 from .facts import AS_POSTGRES, Facts, read_facts
@@ -94,6 +95,8 @@ def restore(facts: Facts, dcs: Dcs, note: Note) -> None:
         accept(facts, dcs, note)
     wait_until("somebody leads with the restored data", lambda: bool(dcs.leader()), LED_S)
     print("the restored database is led; the others follow", flush=True)
+    if dcs.leader() == facts.name:
+        set_passwords(facts)
     wait_for_replica(facts)
     dcs.change({}, delete=[RESTORE])
 
@@ -147,6 +150,17 @@ def accepted(name: str, note: Note, config: dict[str, Any], past: list[Note]) ->
         RESTORES: json.dumps([*past, done]),
         RESTORE: json.dumps({**note, "leads": name}),
     }
+
+
+def set_passwords(facts: Facts) -> None:
+    """Give the roles today's passwords: data from before a rotation let no replica or application in.
+
+    Raises Failed.
+    """
+    try:
+        roles.apply(facts, json.loads(Path(facts.roles).read_text())["roles"], alone=True)
+    except RuntimeError as error:
+        raise Failed(f"the passwords could not be set: {error}") from error
 
 
 def wait_for_replica(facts: Facts) -> None:

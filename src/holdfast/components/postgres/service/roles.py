@@ -37,10 +37,10 @@ Role = Mapping[str, str]
 Found = Mapping[str, Any]
 
 
-def sql(facts: Facts, text: str) -> str:
+def sql(facts: Facts, text: str, options: str = "") -> str:
     """Return what statements print. Raises RuntimeError."""
     argv = [*AS_POSTGRES, f"{facts.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", facts.conninfo, "-f", "-"]
-    environment = {"PATH": os.environ.get("PATH", "/usr/bin"), "PGOPTIONS": "-c statement_timeout=20s"}
+    environment = {"PATH": os.environ.get("PATH", "/usr/bin"), "PGOPTIONS": f"-c statement_timeout=20s {options}"}
     # From a directory that the user postgres may enter.
     done = subprocess.run(argv, input=text, capture_output=True, text=True, timeout=30, env=environment, cwd="/")
     if done.returncode:
@@ -160,15 +160,13 @@ def look_patiently(facts: Facts) -> Found:
             time.sleep(0.5)
 
 
-def apply(facts: Facts, roles: Sequence[Role]) -> None:
-    """Make what is missing. Raises RuntimeError."""
+def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
+    """Make what is missing. ``alone``: commits wait for no replica. Raises RuntimeError."""
     found = look_patiently(facts)
     if not is_right(roles, found):
-        for role in roles:
-            for text in statements(role, found):
-                sql(facts, text)
-        for owner in retired(roles, found):
-            sql(facts, removal(owner))
+        made = [text for role in roles for text in statements(role, found)]
+        for text in (*made, *map(removal, retired(roles, found))):
+            sql(facts, text, "-c synchronous_commit=local" if alone else "")
 
 
 def main(path: str, verb: str, file: str) -> None:
