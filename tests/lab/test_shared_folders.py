@@ -22,9 +22,7 @@ for number in range(int(sys.argv[2])):
     longest = max(longest, time.monotonic() - begun)
     print(number, longest, flush=True)
 """
-UPLOADS = 500
-
-
+UPLOADS = 1000
 WAIT_S = 8.0
 
 

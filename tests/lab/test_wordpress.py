@@ -95,10 +95,12 @@ def test_readers_and_editors_of_wordpress_hardly_notice_that_a_server_dies(
 ) -> None:
     status = blog.healthy()
     holder, (writer,) = status["vip_holder"], leaders(status, "galera")
-    if writer == holder:
-        # Who waits for an answer of a dead edge host waits for his browser's own time limit, as everywhere.
-        blog.holdfast("switchover", "-y")
-        (writer,) = leaders(blog.healthy(), "galera")
+    # Who waits for an answer of a dead edge host waits for his browser's own time limit, as everywhere.
+    writer = next(host for host in blog.hosts if host not in (holder, writer))
+    with visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
+        blog.holdfast("switchover", "--to", writer, "-y")
+    measured("pages during a switchover", dict(answers))
+    assert set(answers) == {"HTTP/1.1 200 OK"}
     environment = blog.inside("a", "cat", "/etc/holdfast/app.env")
     password = re.search(r'^ADMIN_PASSWORD="?(\w+)', environment, re.MULTILINE)
     assert password
