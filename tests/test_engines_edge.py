@@ -201,6 +201,7 @@ def test_all_edges_show_one_certificate() -> None:
             "shop.example",
             ("shop.example", "edge.holdfast.internal"),
             ("10.5.0.100", "10.5.0.1", "10.5.0.2", "10.5.0.3"),
+            browsers=True,
         )
     }
 
