@@ -1,0 +1,78 @@
+"""What servers and storage cost a month: a small table that the user may change."""
+
+from datetime import date
+from typing import Annotated
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from holdfast.design import yamltext
+from holdfast.design.errors import Located, SpecError
+from holdfast.design.parse import located
+from holdfast.design.settle import settle
+from holdfast.model.spec import Problem
+
+PRICES = """\
+# Prices a month, without tax and without fees for traffic. They are rough estimates, not quotes:
+# put in your provider's prices and today's date, and run `holdfast init` again.
+date: 2026-12-25
+currency: EUR
+
+# The servers to choose from, as rented from a hosting company.
+servers:
+  - {processors: 2, memory_gb: 4, price: 12}
+  - {processors: 2, memory_gb: 8, price: 20}
+  - {processors: 4, memory_gb: 16, price: 40}
+  - {processors: 8, memory_gb: 32, price: 80}
+  - {processors: 16, memory_gb: 64, price: 160}
+  - {processors: 32, memory_gb: 128, price: 320}
+  - {processors: 64, memory_gb: 256, price: 640}
+disk_gb: 0.05           # one GB of SSD
+storage_gb: 0.01        # one GB of backups in another place
+balancer: 10            # the provider's load balancer
+
+# The prices above are multiplied by:
+own: 1.5                # for your own servers: bought over five years, with power and room
+hyperscaler: 3          # at AWS, Azure or Google
+managed: 2              # for servers that a provider looks after
+"""
+
+
+Price = Annotated[float, Field(ge=0, le=1e9)]
+
+
+class ServerClass(BaseModel):
+    """A size of server that can be had, without its disk."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    processors: int = Field(ge=1, le=4096)
+    memory_gb: int = Field(ge=1, le=65536)
+    price: Price
+
+
+class Prices(BaseModel):
+    """The table; `PRICES` explains each entry."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    date: date
+    currency: str = Field(pattern="^[A-Z]{3}$")
+    servers: tuple[ServerClass, ...] = Field(min_length=1)
+    disk_gb: Price
+    storage_gb: Price
+    balancer: Price
+    own: Price
+    hyperscaler: Price
+    managed: Price
+
+
+def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
+    """Return the table in a YAML text; ``file`` is its name in problems. Raises SpecError."""
+    root, malformed = yamltext.read(text, file)
+    if malformed or root is None or not isinstance(root.value, dict):
+        raise SpecError(malformed or [Located(file, 1, 1, "this holds no prices", "remove it to get the usual ones")])
+    known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
+    found, faults = settle(Prices, yamltext.plain(root), (), lambda _: known, {})
+    if found is None or faults:
+        raise SpecError(located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults)))
+    return found
