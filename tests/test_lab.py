@@ -60,6 +60,7 @@ def test_a_full_network_has_no_gateway() -> None:
         ({"name": "../shop"}, "lab name"),
         ({"name": "s" * 41}, "lab name"),
         ({"network": "10.77.0.1/24"}, "no IPv4 network"),
+        ({"other_networks": ("10.77.0.128/25",)}, "overlap"),
         ({"network": "somewhere"}, "no IPv4 network"),
         ({"machines": (MachinePlan("a", "10.78.0.1"),)}, "no host address"),
         ({"machines": (MachinePlan("a", "10.77.0.255"),)}, "no host address"),

@@ -7,7 +7,7 @@ from holdfast.lab import processes
 from holdfast.lab.disk import in_use
 from holdfast.lab.host import LABS
 from holdfast.lab.lab import Lab
-from holdfast.lab.plan import bridge_name, delayed_link_name, link_name, relay_link_name, table_name
+from holdfast.lab.plan import bridge_name, delayed_link_name, link_name, relay_link_name, router_name, table_name
 from holdfast.lab.slow_link import carriers
 
 
@@ -15,7 +15,9 @@ def traces(lab: Lab) -> list[str]:
     """Everything on this computer that belongs to a lab."""
     name = lab.plan.name
     named = (link_name, delayed_link_name, relay_link_name)
-    links = {bridge_name(name)} | {name_of(name, one.name) for one in lab.plan.machines for name_of in named}
+    links = {bridge_name(name), router_name(name)} | {
+        name_of(name, one.name) for one in lab.plan.machines for name_of in named
+    }
     mounts = Path("/proc/self/mountinfo").read_text().splitlines()
     return [
         *(f"process {pid}" for pid in processes.running(name).values()),

@@ -3,9 +3,19 @@
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.lab.host import attempt, run
-from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, gateway, link_name, short_hash
+from holdfast.lab.plan import (
+    LabError,
+    LabPlan,
+    MachinePlan,
+    delayed_link_name,
+    gateway,
+    link_name,
+    network_of,
+    short_hash,
+)
 from holdfast.lab.plan import table_name as lab_table
 from holdfast.model.fault import Evidence
 from holdfast.model.watch import Output
@@ -114,8 +124,17 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
 def _dropped(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
         one, other = _machine(plan, source), _machine(plan, target)
+        if network_of(plan, one) != network_of(plan, other):
+            return _dropped_behind_router(plan, one, other)
         return Rules(forward=(f"{_from(plan, one)} {_to(plan, other)} counter drop",))
     return _outward(plan, _machine(plan, source)) if source else _inward(plan, _machine(plan, target))
+
+
+def _dropped_behind_router(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
+    """A frame that comes from the router tells its sender only by the address, which may be a floating one."""
+    floating = [each for each in plan.reserved if IPv4Address(each) in IPv4Network(network_of(plan, source))]
+    senders = ", ".join((source.address, *floating))
+    return Rules(output=(f"{_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
 
 
 def _outward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
@@ -163,7 +182,7 @@ def drop(plan: LabPlan, host: str, protocol: str) -> Cut:
 
 def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     """Answers to our SSH, and what says where the machine's own address is; never any other address."""
-    origin, here = machine.address, gateway(plan)
+    origin, here = machine.address, gateway(plan, network_of(plan, machine))
     link = _from(plan, machine)
     return (
         f"{link} ip saddr {origin} ip daddr {here} tcp sport 22 accept",
@@ -172,7 +191,7 @@ def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
 
 
 def _ssh_out(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    target, here = machine.address, gateway(plan)
+    target, here = machine.address, gateway(plan, network_of(plan, machine))
     link = _to(plan, machine)
     return (
         f"{link} ip saddr {here} ip daddr {target} tcp dport 22 accept",

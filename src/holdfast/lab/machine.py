@@ -19,6 +19,7 @@ from holdfast.lab.plan import (
     gateway,
     link_name,
     machine_id,
+    network_of,
     prefix_length,
 )
 from holdfast.lab.processes import directory
@@ -160,8 +161,9 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
 
 
 def _network_file(plan: LabPlan, machine: MachinePlan) -> str:
+    own = network_of(plan, machine)
     return NETWORK_FILE.format(
-        mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(plan), gateway=gateway(plan)
+        mtu=network.uplink_mtu(), address=machine.address, prefix=prefix_length(own), gateway=gateway(plan, own)
     )
 
 

@@ -5,9 +5,20 @@ import json
 from pathlib import Path
 from typing import Any
 
+from holdfast.lab import router
 from holdfast.lab.host import LABS, STATE, Say, attempt, locked, program, run
 from holdfast.lab.owner import folder_of
-from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, gateway, prefix_length, table_name
+from holdfast.lab.plan import (
+    LabError,
+    LabPlan,
+    bridge_mac,
+    bridge_name,
+    gateway,
+    networks,
+    prefix_length,
+    router_name,
+    table_name,
+)
 
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 # What ip_forward was before the first lab; put back by the last one.
@@ -22,11 +33,14 @@ def ensure(plan: LabPlan, say: Say) -> None:
         refuse_overlap(plan)
         _ensure_bridge(plan)
         _ensure_way_out(plan)
+        if plan.other_networks:
+            router.ensure(plan)
 
 
 def remove(lab: str, say: Say) -> None:
     """Remove the bridge and the way out of `lab`, whatever is there of them."""
     with locked("network", say):
+        router.remove(lab)
         remove_link(bridge_name(lab))
         attempt(["nft", "delete", "table", "ip", table_name(lab)])
         _close_forwarding(bridge_name(lab))
@@ -44,19 +58,19 @@ def refuse_overlap(plan: LabPlan) -> None:
     """Raise LabError when an interface of this computer already has addresses of the lab's network."""
     for name, taken in overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
         raise LabError(
-            f"network {plan.network} of lab {plan.name} overlaps {taken} on {_owner(name)}: "
+            f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {taken} on {_owner(name)}: "
             "give this cluster's hosts other addresses, or take that one down (there: holdfast lab down)"
         )
 
 
 def overlaps(plan: LabPlan, interfaces: list[dict[str, Any]]) -> list[tuple[str, str]]:
     """Interface and address of all that overlaps, out of what `ip -json address` prints."""
-    network = ipaddress.IPv4Network(plan.network)
+    own = [ipaddress.IPv4Network(network) for network in networks(plan)]
     found = []
     for interface in interfaces:
         for address in interface.get("addr_info", []):
             taken = ipaddress.IPv4Interface(f"{address['local']}/{address['prefixlen']}")
-            if interface["ifname"] != bridge_name(plan.name) and taken.network.overlaps(network):
+            if interface["ifname"] != bridge_name(plan.name) and any(map(taken.network.overlaps, own)):
                 found.append((interface["ifname"], str(taken)))
     return found
 
@@ -75,7 +89,8 @@ def _ensure_bridge(plan: LabPlan) -> None:
     if not Path("/sys/class/net", bridge).exists():
         run(["ip", "link", "add", bridge, "address", bridge_mac(plan.name), "type", "bridge"])
     run(["ip", "link", "set", bridge, "mtu", str(uplink_mtu()), "up"])
-    run(["ip", "address", "replace", f"{gateway(plan)}/{prefix_length(plan)}", "dev", bridge])
+    for network in networks(plan):
+        run(["ip", "address", "replace", f"{gateway(plan, network)}/{prefix_length(network)}", "dev", bridge])
 
 
 def uplink_mtu() -> int:
@@ -96,13 +111,15 @@ def _ensure_way_out(plan: LabPlan) -> None:
 def nft_rules(plan: LabPlan) -> str:
     """The lab's table, written so that loading it twice is the same as once."""
     table = table_name(plan.name)
+    between_sites = [f'oifname "{router_name(plan.name)}" accept'] if plan.other_networks else []
+    outward = [f'ip saddr {network} oifname != "{bridge_name(plan.name)}" masquerade' for network in networks(plan)]
     return f"""
 table ip {table}
 delete table ip {table}
 table ip {table} {{
   chain way_out {{
     type nat hook postrouting priority srcnat;
-    ip saddr {plan.network} oifname != "{bridge_name(plan.name)}" masquerade
+    {"; ".join(between_sites + outward)}
   }}
 }}
 """

@@ -2,6 +2,7 @@
 
 import hashlib
 import ipaddress
+import itertools
 import re
 from dataclasses import dataclass
 from typing import Literal
@@ -33,6 +34,7 @@ class LabPlan:
     """Everything a lab is made from. ``folder``: whose it is; ``name``: no other lab of this computer has it.
 
     ``commands``: what is run once in the image of its machines, after its packages are installed.
+    ``other_networks``: those of further sites, behind a router (`lab/router.py`).
     """
 
     name: str
@@ -43,6 +45,7 @@ class LabPlan:
     reserved: tuple[str, ...]
     folder: str = ""
     commands: tuple[tuple[str, ...], ...] = ()
+    other_networks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +66,11 @@ def short_hash(text: str) -> str:
 def bridge_name(lab: str) -> str:
     """The bridge all machines of `lab` are plugged into."""
     return f"hf-{short_hash(lab)}"
+
+
+def router_name(lab: str) -> str:
+    """The device that packets between the sites of `lab` pass through."""
+    return f"hr-{short_hash(lab)}"
 
 
 def table_name(lab: str) -> str:
@@ -96,19 +104,35 @@ def bridge_mac(lab: str) -> str:
     return ":".join(["02", "68", *(digest[at : at + 2] for at in range(0, 8, 2))])
 
 
-def gateway(plan: LabPlan) -> str:
-    """The first address of the network that nobody uses. Raises LabError when there is none."""
+def networks(plan: LabPlan) -> tuple[str, ...]:
+    """The network of each site."""
+    return (plan.network, *plan.other_networks)
+
+
+def network_of(plan: LabPlan, machine: MachinePlan) -> str:
+    """The network that a machine is in. Raises LabError when it is in none."""
+    for network in networks(plan):
+        if machine.address in map(str, parse_network(network).hosts()):
+            return network
+    known = " or ".join(networks(plan))
+    raise LabError(f"machine {machine.name}: {machine.address} is no host address of network {known}")
+
+
+def gateway(plan: LabPlan, network: str = "") -> str:
+    """The first free address of a network, by default of the first one. Raises LabError when there is none."""
+    network = network or plan.network
     taken = {machine.address for machine in plan.machines} | set(plan.reserved)
-    for host in ipaddress.IPv4Network(plan.network).hosts():
+    for host in ipaddress.IPv4Network(network).hosts():
         if str(host) not in taken:
             return str(host)
-    raise LabError(f"network {plan.network} has no address left for the lab's gateway: use a larger network")
+    raise LabError(f"network {network} has no address left for the lab's gateway: use a larger network")
 
 
 def layout(plan: LabPlan) -> dict[str, str]:
     """What cannot change while the lab is there: its network and every machine's address."""
     machines = {f"machine {machine.name}": machine.address for machine in plan.machines}
-    return {"network": plan.network, "gateway": gateway(plan), **machines}
+    others = {f"network {number}": network for number, network in enumerate(plan.other_networks, 2)}
+    return {"network": plan.network, "gateway": gateway(plan), **others, **machines}
 
 
 def refuse_change(lab: str, before: dict[str, str], now: dict[str, str]) -> None:
@@ -127,23 +151,26 @@ def refuse_change(lab: str, before: dict[str, str], now: dict[str, str]) -> None
             )
 
 
-def prefix_length(plan: LabPlan) -> int:
+def prefix_length(network: str) -> int:
     """The network's prefix length in bits."""
-    return ipaddress.IPv4Network(plan.network).prefixlen
+    return ipaddress.IPv4Network(network).prefixlen
 
 
 def check(plan: LabPlan) -> None:
     """Raise LabError when the plan cannot be a lab."""
     if not LAB_NAME.fullmatch(plan.name):
         raise LabError(f"lab name {plan.name!r}: use up to 40 of a-z, 0-9 and '-', beginning with a letter")
-    network = parse_network(plan.network)
+    for one, other in itertools.combinations(map(parse_network, networks(plan)), 2):
+        if one.overlaps(other):
+            raise LabError(f"networks {one} and {other} overlap: give each site a network of its own")
     _check_unique([machine.name for machine in plan.machines], "machine name")
     _check_unique([machine.address for machine in plan.machines], "address")
     for machine in plan.machines:
-        _check_machine(machine, network)
+        _check_machine(plan, machine)
     if "\n" in plan.authorized_key.strip():
         raise LabError("the lab's SSH key must be one line, as in an .pub file")
-    gateway(plan)
+    for network in networks(plan):
+        gateway(plan, network)
 
 
 def parse_network(text: str) -> ipaddress.IPv4Network:
@@ -160,8 +187,7 @@ def _check_unique(values: list[str], what: str) -> None:
             raise LabError(f"{what} {value} is used twice in this lab")
 
 
-def _check_machine(machine: MachinePlan, network: ipaddress.IPv4Network) -> None:
+def _check_machine(plan: LabPlan, machine: MachinePlan) -> None:
     if not HOST_NAME.fullmatch(machine.name):
         raise LabError(f"machine name {machine.name!r}: use a-z, 0-9 and '-', at most 63")
-    if machine.address not in map(str, network.hosts()):
-        raise LabError(f"machine {machine.name}: {machine.address} is no host address of network {network}")
+    network_of(plan, machine)

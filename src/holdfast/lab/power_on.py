@@ -27,7 +27,7 @@ def plan_text(plan: LabPlan) -> str:
 def plan_of(text: str) -> LabPlan:
     """The plan that `plan_text` wrote."""
     fields = json.loads(text)
-    fields |= {name: tuple(fields[name]) for name in ("packages", "reserved")}
+    fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
     return LabPlan(**fields | {"machines": tuple(MachinePlan(**one) for one in fields["machines"])})
 
 

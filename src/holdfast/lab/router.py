@@ -1,0 +1,94 @@
+"""The long way between the networks of a lab that has several sites.
+
+This computer is the gateway of each network. It routes packets from one to another into a TUN device, and a process
+(`python -m holdfast.lab.router LAB`) hands them back after half a round trip; many kernels have no netem. The process
+ends when the device is removed. This computer's own packets are not delayed: customers are near every site.
+"""
+
+import fcntl
+import itertools
+import os
+import select
+import struct
+import sys
+import time
+from collections import deque
+from pathlib import Path
+
+from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
+from holdfast.lab.host import attempt, detach, run
+from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
+
+ROUND_TRIP_S = 0.020
+WITHIN_S = 10.0
+POLL_S = 0.01
+LINKS = Path("/sys/class/net")
+# From linux/if_tun.h; Python has no names for them.
+TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
+IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x0001, 0x1000, 0x4000
+TUN_F_CSUM, TUN_F_TSO4 = 0x01, 0x02
+
+
+def ensure(plan: LabPlan) -> None:
+    """Make what is missing of the device, its process and the routes into it. Raises LabError."""
+    device, table = router_name(plan.name), _routing_table(plan.name)
+    if not (LINKS / device).exists():
+        run(["ip", "tuntap", "add", "dev", device, "mode", "tun"])
+    run(["ip", "link", "set", device, "up"])
+    if not _is_served(device):
+        _start(plan.name)
+    run(["ip", "route", "replace", "default", "dev", device, "table", table])
+    for source, target in itertools.permutations(networks(plan), 2):
+        rule = ["from", source, "to", target, "iif", bridge_name(plan.name), "table", table]
+        if not run(["ip", "rule", "list", *rule]):
+            run(["ip", "rule", "add", *rule])
+
+
+def remove(lab: str) -> None:
+    """Remove the router of a lab, if it has one."""
+    if (LINKS / router_name(lab)).exists():
+        while attempt(["ip", "rule", "delete", "table", _routing_table(lab)]).returncode == 0:
+            pass
+        run(["ip", "link", "delete", router_name(lab)])
+
+
+def _routing_table(lab: str) -> str:
+    """A number far above those that people choose."""
+    return str(2**30 + int(short_hash(lab), 16) % 2**30)
+
+
+def _is_served(device: str) -> bool:
+    """A TUN device has a carrier while a process holds it."""
+    return (LINKS / device / "carrier").read_text().strip() == "1"
+
+
+def _start(lab: str) -> None:
+    detach((sys.executable, "-I", "-m", __name__, lab))
+    began = time.monotonic()
+    while not _is_served(router_name(lab)):
+        if time.monotonic() - began > WITHIN_S:
+            raise LabError(f"the router between the sites of lab {lab} did not start within {WITHIN_S:g} s")
+        time.sleep(POLL_S)
+
+
+def _attach(device: str) -> int:
+    descriptor = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
+    # The kernel then leaves trains of segments together, which makes the copy of a database cheap.
+    fcntl.ioctl(descriptor, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
+    return descriptor
+
+
+def echo(descriptor: int, delay_s: float) -> None:
+    """Write every packet back ``delay_s`` after it was read. Raises OSError when the device is gone."""
+    waiting: deque[tuple[float, bytes]] = deque(maxlen=HELD_FRAMES)
+    while True:
+        wait_s = max(0.0, waiting[0][0] - time.monotonic()) if waiting else None
+        if select.select([descriptor], [], [], wait_s)[0]:
+            waiting.append((time.monotonic() + delay_s, os.read(descriptor, FRAME_BYTES)))
+        while waiting and waiting[0][0] <= time.monotonic():
+            os.write(descriptor, waiting.popleft()[1])
+
+
+if __name__ == "__main__":
+    echo(_attach(router_name(sys.argv[1])), ROUND_TRIP_S / 2)
