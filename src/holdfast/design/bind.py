@@ -1,6 +1,7 @@
 """Binding: needs meet offers; flows and the order of starting follow from that."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 
 from holdfast.model.component import Binding, Declaration, Flow, Need, Offer
@@ -30,6 +31,15 @@ def place(spec: Spec, components: Mapping[str, Component]) -> Instances:
         for layer in _served(spec, component)
     )
     return {each.name: each for each in sorted(found, key=lambda each: each.name) if each.hosts}
+
+
+def joined(sites: Iterable[Instances]) -> Instances:
+    """Return the uses of components at all sites, each with the hosts of all and the layer of the first."""
+    found: dict[str, Instance] = {}
+    for each in (instance for site in sites for instance in site.values()):
+        first = found.get(each.name, each)
+        found[each.name] = replace(first, hosts=tuple(sorted({*first.hosts, *each.hosts})))
+    return dict(sorted(found.items()))
 
 
 def _served(spec: Spec, component: Component) -> tuple[Layer, ...]:
@@ -74,24 +84,30 @@ def bindings(spec: Spec, instances: Instances, declarations: Declarations) -> tu
         Binding(client, server, spec.host(server.host), offer, need)
         for client, declaration in declarations.items()
         for need in declaration.needs
-        for server, offer in _meeting(client, need, offers, instances)
+        for server, offer in _meeting(spec, client, need, offers, instances)
     )
 
 
 def _meeting(
-    client: Member, need: Need, offers: Iterable[tuple[Member, Offer[Terms]]], instances: Instances
+    spec: Spec, client: Member, need: Need, offers: Iterable[tuple[Member, Offer[Terms]]], instances: Instances
 ) -> tuple[tuple[Member, Offer[Terms]], ...]:
     found = tuple(
         (server, offer)
         for server, offer in offers
         if offer.kind == need.kind
         and need.layer in ("", offer.layer or instances[server.component].layer.name)
-        and (need.scope == "any" or server.host == client.host)
+        and (need.scope != "here" or server.host == client.host)
+        and (need.scope == "other site") == _apart(spec, client, server)
     )
     if not found and not need.optional:
         wanted = f"{need.kind} of layer {need.layer}" if need.layer else need.kind
         raise BindError(f"{client.name} needs {wanted} ({need.scope} host) and nobody offers it")
     return found
+
+
+def _apart(spec: Spec, one: Member, other: Member) -> bool:
+    """Tell whether two members are at different sites."""
+    return bool(spec.sites) and spec.host(one.host).site != spec.host(other.host).site
 
 
 def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tuple[Part, ...]]) -> None:
@@ -109,7 +125,7 @@ def refuse_double_claims(declarations: Declarations, parts: Mapping[Member, tupl
 
 def flows(spec: Spec, declarations: Declarations, bindings: Iterable[Binding[Terms]]) -> tuple[Flow, ...]:
     """Return every connection that may be made in the cluster, sorted, each with its reason."""
-    found = {*_public_flows(spec, declarations), *_bound_flows(bindings), *_peer_flows(declarations)}
+    found = {*_public_flows(spec, declarations), *_bound_flows(bindings), *_peer_flows(spec, declarations)}
     return tuple(sorted(found, key=lambda flow: (flow.target, flow.protocol, flow.port, flow.source, flow.reason)))
 
 
@@ -130,11 +146,13 @@ def _bound_flows(bindings: Iterable[Binding[Terms]]) -> Iterable[Flow]:
                 yield Flow(each.client.host, each.server.host, "tcp", port, reason)
 
 
-def _peer_flows(declarations: Declarations) -> Iterable[Flow]:
+def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
     for member, declaration in declarations.items():
         for other in declarations:
             if other.component == member.component and other.host != member.host:
                 for peer in declaration.peers:
+                    if _apart(spec, member, other) and not peer.between_sites:
+                        continue
                     reason = f"{member.component} peers: {peer.reason}"
                     more = (peer.twice, peer.sender, peer.transient)
                     yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *more)

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, fields, is_dataclass
+from dataclasses import asdict, dataclass, fields, is_dataclass, replace
 from enum import Enum
 from functools import cached_property
 from hashlib import sha256
@@ -74,12 +74,31 @@ class Design:
         """Return the design as plain data (what the digest is taken of)."""
         return {
             "cluster": self.spec.name,
-            "hosts": [asdict(host) for host in self.spec.hosts],
+            "hosts": [{key: each for key, each in asdict(host).items() if each} for host in self.spec.hosts],
             "promises": plain(self.spec.promises),
             "stages": [list(stage) for stage in self.stages],
             "flows": [asdict(flow) for flow in self.flows],
             "members": {member.name: [plain(part) for part in parts] for member, parts in self.parts.items()},
         }
+
+    def at(self, site: str) -> "Design":
+        """Return the part of the design that runs at one site; the same design for ""."""
+        if not site:
+            return self
+        own = {member: context for member, context in self.contexts.items() if context.host.site == site}
+        names, hosts = {member.component for member in own}, {member.host for member in own}
+        stages = (tuple(name for name in stage if name in names) for stage in self.stages)
+        return replace(
+            self,
+            spec=self.spec.at(site),
+            components={name: each for name, each in self.components.items() if name in names},
+            declarations={member: self.declarations[member] for member in own},
+            bindings=tuple(each for each in self.bindings if each.client in own and each.server in own),
+            flows=tuple(flow for flow in self.flows if flow.target in hosts),
+            stages=tuple(filter(None, stages)),
+            contexts=own,
+            parts={member: self.parts[member] for member in own},
+        )
 
     def on(self, host: str) -> tuple[Member, ...]:
         """Return the members of a host in the order they start."""
@@ -150,18 +169,20 @@ def plain(thing: Any) -> Any:
 def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -> Design:
     """Design a cluster. Raises BindError when needs and offers do not meet, ValueError for a broken component."""
     known = registry() if components is None else components
-    instances = bind.place(spec, known)
-    declarations = bind.declare(spec, instances)
+    sites = [(each, bind.place(each, known)) for each in spec.by_site]
+    instances = bind.joined(placed for _, placed in sites)
+    declarations = dict(sorted(each for site in sites for each in bind.declare(*site).items()))
+    homes = {host.name: site for site in sites for host in site[0].hosts}
     bindings = bind.bindings(spec, instances, declarations)
     flows = bind.flows(spec, declarations, bindings)
     rules = {host.name: outgoing(spec, host.name, declarations, bindings) for host in spec.hosts}
     contexts = {
         member: Context(
-            spec=spec,
+            spec=own,
             host=spec.host(member.host),
             member=member,
-            layer=instances[member.component].layer,
-            peers=tuple(map(spec.host, instances[member.component].hosts)),
+            layer=placed[member.component].layer,
+            peers=tuple(map(spec.host, placed[member.component].hosts)),
             bindings=tuple(each for each in bindings if each.client == member),
             accounts=tuple(sorted({each.need.account for each in bindings if each.server == member} - {""})),
             flows=tuple(flow for flow in flows if flow.target == member.host),
@@ -169,6 +190,7 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             identities=bind.identities(declarations, member.host),
         )
         for member in declarations
+        for own, placed in (homes[member.host],)
     }
     stages = bind.stages(instances, bindings)
     parts = _build(instances, contexts, stages)
@@ -232,12 +254,14 @@ def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
 
 def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Problem, ...]:
     """Return the faults of a spec that only the engines know."""
-    instances = bind.place(spec, registry() if components is None else components)
-    return tuple(fault for each in instances.values() for fault in each.component.rules.check(spec, each.layer))
+    known = registry() if components is None else components
+    placed = ((site, each) for site in spec.by_site for each in bind.place(site, known).values())
+    return tuple(fault for site, each in placed for fault in each.component.rules.check(site, each.layer))
 
 
 def foresee(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
-    """Return the weaknesses of a valid spec, as every engine sees them."""
+    """Return the weaknesses of a valid spec, as every engine sees them; with sites, those of the first one."""
+    spec = spec.by_site[0]
     instances = bind.place(spec, registry() if components is None else components)
     own = (finding for each in instances.values() for finding in each.component.rules.foresee(spec, each.layer))
     # Engines say the same of each layer that is one in the file.

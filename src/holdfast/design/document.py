@@ -159,6 +159,22 @@ class HostEntry(Section):
         description="Failure domain: what can fail together (rack, room, power feed). By default the host's name: "
         "a domain of its own.",
     )
+    site: LayerName | None = Field(default=None, description="Its site. By default the one that is no standby.")
+
+
+class SiteEntry(Section):
+    """One of two places. Each runs all layers: on the hosts that a layer names there, or else on all of its hosts."""
+
+    standby: bool = Field(
+        default=False, description="It begins as a copy of the other site. Leave this as it is after a switch."
+    )
+    network: Network | None = Field(
+        default=None, examples=["10.78.0.0/24"], description="Network of its hosts. By default their /24."
+    )
+    vip: Address | None = Field(
+        default=None,
+        description="Its floating address. That of the edge layer belongs to the site that is no standby.",
+    )
 
 
 class LayerEntry(Section):
@@ -258,6 +274,9 @@ class Document(Section):
     hosts: dict[HostName, HostForm] = Field(
         json_schema_extra={"minProperties": 1},
         description="The servers: name (a DNS label) → address, or address and zone.",
+    )
+    sites: dict[LayerName, SiteEntry] = Field(
+        default_factory=dict, description="Two places, of which one follows the other and can take over."
     )
     layers: dict[LayerName, LayerEntry] = Field(
         json_schema_extra={"minProperties": 1},

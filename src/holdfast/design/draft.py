@@ -13,6 +13,7 @@ from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.schema import engines, keys_at, schema
 from holdfast.design.settle import settle
 from holdfast.design.shares import shared_out
+from holdfast.design.sites import site_faults, unfit, with_sites
 from holdfast.design.wording import Fault, Known, once
 from holdfast.model.contract import Component
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec, Ssh
@@ -57,8 +58,12 @@ def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft
     }
     layers = {name: layer for name, (layer, _) in found.items() if layer}
     of_layers = (fault for _, faults in found.values() for fault in faults)
-    every = once((*formal, *of_layers, *_rules(document, data)))
-    return Draft(_spec(document, names, layers), every, frozenset(declared) - frozenset(layers))
+    spec, of_sites = _spec(document, names, layers), tuple(site_faults(document))
+    if document.sites and not of_sites:
+        spec = with_sites(spec, document)
+        of_sites = tuple(unfit(spec, document, components))
+    every = once((*formal, *of_layers, *of_sites, *_rules(document, data)))
+    return Draft(spec, every, frozenset(declared) - frozenset(layers))
 
 
 def _mapping(data: Mapping[str, Any], key: str) -> Mapping[str, Any]:
@@ -140,7 +145,7 @@ def _rules(document: Document, data: Mapping[str, Any]) -> Iterator[Fault]:
         yield Fault(("network",), f"no host is in the network {document.network}", f"write {network}")
     for name, message, hint in (
         *rules.duplicates(addresses),
-        *rules.misplaced(network, document.network is not None, addresses),
+        *rules.misplaced(network, document.network is not None, {} if document.sites else addresses),
     ):
         yield Fault(("hosts", name, "address"), message, hint)
     yield from rules.contradictions(document.promises)

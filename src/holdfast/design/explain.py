@@ -13,6 +13,7 @@ from holdfast.design.document import (
     LayerEntry,
     PatchEntry,
     PromisesEntry,
+    SiteEntry,
     SshEntry,
     duration,
 )
@@ -68,6 +69,11 @@ def _hosts(spec: Spec) -> Iterator[Row]:
     for host in spec.hosts:
         yield ("hosts", host.name, "address"), host.address, _doc(HostEntry, "address")
         yield ("hosts", host.name, "zone"), host.zone, _doc(HostEntry, "zone")
+        if host.site:
+            yield ("hosts", host.name, "site"), host.site, _doc(HostEntry, "site")
+    for site in spec.sites:
+        for key, value in (("standby", site.standby), ("network", str(site.network)), ("vip", site.vip or None)):
+            yield ("sites", site.name, key), value, _doc(SiteEntry, key)
 
 
 def _layers(spec: Spec) -> Iterator[Row]:

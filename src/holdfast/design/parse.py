@@ -38,11 +38,12 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
         needs = "it needs name, hosts and layers at the top"
         raise SpecError([Located(file, 1, 1, "this is no cluster file", needs)])
     found = draft(data, known)
-    judged = [each for each in bind.place(found.spec, known).values() if _is_judged(each, found)]
     sources, unread = _sources(found.spec, known, data, read_source)
-    faults = [*found.faults, *_engine_faults(found, judged), *_idle_hosts(found, judged), *unread]
+    sites = found.spec.by_site
+    placed = dict.fromkeys(fault for each in sites for fault in _placed(replace(found, spec=each), known))
+    faults = [*found.faults, *placed, *unread]
     # Only of a sound file: else a layer that cannot be understood would be missed by the others.
-    faults = faults or list(misfits(found.spec, known))
+    faults = faults or list(dict.fromkeys(fault for each in sites for fault in misfits(each, known)))
     if faults:
         raise SpecError(_located(root, file, faults))
     return replace(found.spec, sources=MappingProxyType(sources))
@@ -74,6 +75,13 @@ def _located(root: Node, file: str, faults: Iterable[Fault]) -> Iterator[Located
     for fault in faults:
         mark = yamltext.locate(root, fault.path, fault.on_key)
         yield Located(file, mark.line, mark.column, fault.message, fault.hint)
+
+
+def _placed(found: Draft, components: Mapping[str, Component]) -> Iterator[Fault]:
+    """Yield the faults that show once the components of one site have their hosts."""
+    judged = [each for each in bind.place(found.spec, components).values() if _is_judged(each, found)]
+    yield from _engine_faults(found, judged)
+    yield from _idle_hosts(found, judged)
 
 
 def _is_judged(instance: Instance, found: Draft) -> bool:

@@ -29,6 +29,7 @@ def reference(components: Mapping[str, Component] | None = None) -> str:
 def _document(found: Mapping[str, Any]) -> Iterator[str]:
     yield _section("The file", found, "", found)
     yield _section("hosts", found["$defs"]["HostEntry"], "hosts.NAME", found)
+    yield _section("sites", found["$defs"]["SiteEntry"], "sites.NAME", found)
     for key in ("promises", "ssh", "drills", "patch"):
         yield _section(key, _resolved(found["properties"][key], found), key, found)
 

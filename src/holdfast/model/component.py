@@ -48,11 +48,12 @@ class Need:
     ``layer``: the layer that must give it; by default any that does. ``account``: what the client is called there, if
     it shall have data of its own.
     ``flow=False``: only the terms are needed, no connection is made.
+    Only offers of the member's own site meet a need; with ``scope="other site"``, only those of the other one.
     """
 
     kind: str
     layer: str = ""
-    scope: Literal["any", "here"] = "any"
+    scope: Literal["any", "here", "other site"] = "any"
     first: bool = True
     optional: bool = False
     flow: bool = True
@@ -66,6 +67,7 @@ class Peer:
     ``twice``: each small packet is sent a second time, for words that cannot wait until TCP has noticed a loss.
     ``sender``: only what this system user sends to the port, which has other clients as well.
     ``transient``: the port is open only at times, and takes whoever connects for a peer: nobody may try it.
+    ``between_sites``: the members at the other site make it too. It must be encrypted.
     """
 
     port: int
@@ -74,6 +76,7 @@ class Peer:
     twice: bool = False
     sender: str = ""
     transient: bool = False
+    between_sites: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +143,7 @@ class Flow:
 class Context:
     """All that a member's `build` and `probes` may know.
 
+    ``spec``, ``layer`` and ``peers`` have the hosts of the member's own site only.
     ``layer``: what it was placed for. ``accounts``: what those of its clients are called that have data of their own.
     ``flows``: what comes to its host. ``outgoing``: what programs there may connect to. ``identities``: the purposes
     for which the members of its host must be known.

@@ -1,7 +1,7 @@
 """Spec: what a person wrote in ``cluster.yaml``, checked and completed with its defaults."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from ipaddress import IPv4Network
 from zlib import crc32
@@ -122,12 +122,26 @@ class Durability(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Site:
+    """One of two places, each with a complete cluster. ``vip``: its floating address, "" for none.
+
+    ``standby``: it begins as a copy of the other one. Only the servers know which one is in charge now.
+    """
+
+    name: str
+    network: IPv4Network
+    vip: str
+    standby: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Host:
-    """One server: its name, its IPv4 address and its failure domain (rack, room, power feed)."""
+    """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any."""
 
     name: str
     address: str
     zone: str
+    site: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +163,12 @@ class Layer:
     def written(self) -> str:
         """What it is called in the file."""
         return self.name.partition(".")[0]
+
+    def with_vip(self, vip: str) -> "Layer":
+        """Return an edge layer with another floating address ("" for none), and any other layer as it is."""
+        if not isinstance(self.options, EntryOptions):
+            return self
+        return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
 
     def number_below(self, limit: int) -> int:
         """Return a number that follows from the layer's name: no other layer that comes or goes changes it."""
@@ -189,6 +209,9 @@ class Spec:
 
     ``sources``: directories that layers name. ``given``: variables of layers whose values operators have set.
     ``rotation``: how far the replacement of secrets is, as the vault has it.
+
+    ``sites``: none or two, the standby last. Components see one site's part of the file (see `at`): then ``site``
+    is that site, and ``other`` the part of the other one.
     """
 
     name: str
@@ -203,12 +226,39 @@ class Spec:
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     rotation: Phase = Phase.NONE
+    sites: tuple[Site, ...] = ()
+    site: Site | None = None
+    other: "Spec | None" = None
+
+    def at(self, site: str) -> "Spec":
+        """Return one site as a cluster of its own, with its hosts, network and address; the same spec for ""."""
+        if not site or (self.site and self.site.name == site):
+            return self
+        if self.other:
+            return replace(self.other, other=replace(self, other=None))
+        parts = {each.name: self._only(each) for each in self.sites}
+        return replace(parts.pop(site), other=parts.popitem()[1])
+
+    def _only(self, site: Site) -> "Spec":
+        hosts = {host.name: host for host in self.hosts if host.site == site.name}
+        layers = {
+            name: replace(layer.with_vip(site.vip), hosts=tuple(each for each in layer.hosts if each in hosts))
+            for name, layer in self.layers.items()
+        }
+        return replace(self, network=site.network, hosts=tuple(hosts.values()), layers=layers, site=site)
+
+    @property
+    def by_site(self) -> tuple["Spec", ...]:
+        """Each site as a cluster of its own; just this spec when it has no sites, or is one."""
+        return tuple(self.at(each.name) for each in self.sites) if self.sites and not self.site else (self,)
 
     def host(self, name: str) -> Host:
-        """Return the host of that name. Raises KeyError when there is none."""
+        """Return the host of that name, at either site. Raises KeyError when there is none."""
         for host in self.hosts:
             if host.name == name:
                 return host
+        if self.other:
+            return self.other.host(name)
         raise KeyError(name)
 
     def of_kind(self, kind: str) -> tuple[Layer, ...]:

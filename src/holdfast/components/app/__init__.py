@@ -18,6 +18,7 @@ component = Component(
     default=True,
     several=True,
     options=AppOptions,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -13,6 +13,7 @@ component = Component(
     kind="dcs",
     default=True,
     place=place,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -15,6 +15,7 @@ component = Component(
     kind="edge",
     default=True,
     options=NginxOptions,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -17,6 +17,7 @@ component = Component(
     default=True,
     several=True,
     options=PostgresOptions,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -16,6 +16,7 @@ component = Component(
     vital=False,
     options=MetricsOptions,
     place=place,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

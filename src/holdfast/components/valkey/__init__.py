@@ -14,6 +14,7 @@ component = Component(
     several=True,
     options=ValkeyOptions,
     place=place,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,
