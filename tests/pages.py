@@ -15,12 +15,12 @@ import house
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
 from holdfast.components import registry
 from holdfast.design.design import Design, foresee, make_design
-from holdfast.design.document import duration
 from holdfast.design.parse import parse
+from holdfast.design.planning import questions
 from holdfast.design.sizing.alternatives import NETWORK, alternatives, lab_hosts
 from holdfast.design.sizing.first_file import first_file
 from holdfast.design.sizing.reasons import reasons
-from holdfast.design.sizing.requirements import Requirements, read_requirements
+from holdfast.design.sizing.requirements import read_requirements
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.model.component import Declaration
@@ -40,6 +40,7 @@ EXIT_MEANINGS = {
     Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
     Exit.UNKNOWN: "it cannot be told: nobody answers, or too little happened for a verdict",
     Exit.DRIFT: "servers differ: from what Holdfast left there (`diff`), or from the file (`plan --exit-code`)",
+    Exit.UNFIT: "Holdfast does not fit your answers (`init`)",
     Exit.LOCKED: "somebody else is changing the cluster; the message says who",
     Exit.INTERRUPTED: "interrupted by Ctrl-C",
 }
@@ -134,15 +135,19 @@ def _default(parameter: Parameter) -> str:
 def answers_page() -> str:
     """Return docs/reference/answers.md."""
     intro = (
-        "What `holdfast init` asks, and takes from a file (`--answers`) or as options (`-a visits=40000`). [How to "
-        "plan](../how-to/plan.md) shows it."
+        "The questions of `holdfast init`. Answer them on the terminal, in `answers.yaml`, or as options "
+        "(`-a data=5GB`); the last three are not asked on the terminal. Values marked with * depend on earlier "
+        "answers. [How to plan](../how-to/plan.md) explains the result."
     )
+    usual = questions.understood({})
     rows = [
-        f"| `{name}` | {field.description} | `{duration(field.default) if name == 'outage' else field.default}` |"
-        for name, field in Requirements.model_fields.items()
+        f"| `{key}` | {it.text} | {it.examples} | {it.usual or questions.in_words(usual, key) + ' *'} |"
+        for key, it in questions.QUESTIONS.items()
     ]
-    head = ["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", "| answer | question | usual |"]
-    return "\n".join([*head, "|---|---|---|", *rows, ""])
+    short = ", ".join(f"`{key}` (`{to}` in {unit}{per})" for key, (to, unit, per) in questions.SHORTHANDS.items())
+    table = ["| key | question | examples | if you don't say |", "|---|---|---|---|", *rows]
+    last = _wrapped(f"These keys carry their unit: {short}.")
+    return "\n".join(["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", *table, "", last, ""])
 
 
 def plan_page(answers: Path) -> str:

@@ -39,13 +39,13 @@ class Verb:
 VERBS = {
     "init": Verb(
         FIRST,
-        "Write a first cluster file, with comments.",
+        "Plan a cluster, and write its first file.",
         (
             "holdfast init",
             "holdfast init 192.0.2.11 192.0.2.12 192.0.2.13 --vip 192.0.2.100",
             "holdfast init db1=192.0.2.11 db2=192.0.2.12 db3=192.0.2.13",
             "holdfast init --answers shop.yaml",
-            "holdfast init -a business=shop -a visits=40000 -a data_gb=60",
+            "holdfast init -a software=WordPress -a visits=40k/month -a uploads=15GB",
         ),
     ),
     "check": Verb(

@@ -14,6 +14,7 @@ class Exit(IntEnum):
     UNSAFE = 4
     UNKNOWN = 5
     DRIFT = 6
+    UNFIT = 7
     LOCKED = 75
     INTERRUPTED = 130
 

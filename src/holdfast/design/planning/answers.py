@@ -133,6 +133,10 @@ class Answers:
     page_ms: float
     given: Mapping[str, str]
 
+    def __str__(self) -> str:
+        database = f" and {self.database}" if self.database.in_cluster else ""
+        return f"{self.business.in_words} with {self.software}{database}, at {self.traffic}"
+
     @property
     def has_uploads(self) -> bool:
         """Whether the application keeps files outside its database."""

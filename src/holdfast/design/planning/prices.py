@@ -1,5 +1,6 @@
 """What servers and storage cost a month: a small table that the user may change."""
 
+from collections.abc import Iterator
 from datetime import date
 from typing import Annotated
 
@@ -8,8 +9,10 @@ from pydantic import BaseModel, ConfigDict, Field
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.parse import located
+from holdfast.design.planning.units import number
 from holdfast.design.settle import settle
 from holdfast.model.spec import Problem
+from holdfast.model.words import WordError
 
 PRICES = """\
 # Prices a month, without tax and without fees for traffic. They are rough estimates, not quotes:
@@ -21,9 +24,13 @@ currency: EUR
 servers:
   - {processors: 2, memory_gb: 4, price: 12}
   - {processors: 2, memory_gb: 8, price: 20}
+  - {processors: 4, memory_gb: 8, price: 25}
   - {processors: 4, memory_gb: 16, price: 40}
+  - {processors: 8, memory_gb: 16, price: 50}
   - {processors: 8, memory_gb: 32, price: 80}
+  - {processors: 16, memory_gb: 32, price: 100}
   - {processors: 16, memory_gb: 64, price: 160}
+  - {processors: 32, memory_gb: 64, price: 200}
   - {processors: 32, memory_gb: 128, price: 320}
   - {processors: 64, memory_gb: 256, price: 640}
 disk_gb: 0.05           # one GB of SSD
@@ -34,6 +41,9 @@ balancer: 10            # the provider's load balancer
 own: 1.5                # for your own servers: bought over five years, with power and room
 hyperscaler: 3          # at AWS, Azure or Google
 managed: 2              # for servers that a provider looks after
+
+# An hour of work. It decides between alternatives, and does not count against your budget.
+hour: 90
 """
 
 
@@ -64,6 +74,7 @@ class Prices(BaseModel):
     own: Price
     hyperscaler: Price
     managed: Price
+    hour: Price
 
 
 def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
@@ -73,6 +84,20 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         raise SpecError(malformed or [Located(file, 1, 1, "this holds no prices", "remove it to get the usual ones")])
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     found, faults = settle(Prices, yamltext.plain(root), (), lambda _: known, {})
-    if found is None or faults:
-        raise SpecError(located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults)))
+    wrong = [*located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults))]
+    wrong = wrong or [*_ambiguous(root, file)]
+    if found is None or wrong:
+        raise SpecError(wrong)
     return found
+
+
+def _ambiguous(node: yamltext.Node, file: str) -> Iterator[Located]:
+    """Yield prices such as 1.200, which is 1.2 to YAML and 1200 to many people."""
+    if isinstance(node.value, yamltext.Fraction):
+        try:
+            number(node.value.written)
+        except WordError as error:
+            yield Located(file, node.at.line, node.at.column, str(error), error.hint)
+    elif isinstance(node.value, dict | tuple):
+        for each in [it.node for it in node.value.values()] if isinstance(node.value, dict) else node.value:
+            yield from _ambiguous(each, file)

@@ -76,9 +76,18 @@ class Alternative:
     misses: tuple[tuple[str, str], ...] = ()
 
     @property
+    def by_holdfast(self) -> bool:
+        """Whether Holdfast builds it."""
+        return self.kind in (Kind.CLUSTER, Kind.TWO_SITES)
+
+    @property
     def monthly(self) -> int:
         """Its price a month, without wages."""
         return sum(price for _, price in self.costs)
+
+    def with_work(self, prices: Prices) -> float:
+        """Return its price a month with wages."""
+        return self.monthly + self.hours * prices.hour
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,11 +13,13 @@ from typing import Any
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.planning import readers, software
-from holdfast.design.planning.answers import Answers, Business
+from holdfast.design.planning.answers import Answers, Business, Counted
 from holdfast.design.planning.units import NUMBER, amount, per, plain
 from holdfast.model.words import WordError, shown
 
 LONGEST_ANSWER = 200
+# A call to an API is less work than a whole page: a rule of thumb.
+API_SHARE = 0.3
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) know|unknown|no idea|not sure"
 _HEADING = """\
 # Your answers to `holdfast init`. Change them and run it again; `holdfast describe` reads them, too.
@@ -72,7 +74,8 @@ _QUESTIONS = (
         "How much room do uploaded files take, such as photographs and documents?",
         "15 GB, none (also if they are in object storage)",
         readers.data_gb,
-        unit="_gb",
+        "5 GB",
+        "_gb",
     ),
     Question("uploads_growth", "How fast do uploads grow?", "5 GB a year, none", readers.yearly_gb, unit="_gb"),
     Question(
@@ -179,22 +182,31 @@ def understood(given: Mapping[str, str]) -> Answers:
 
 
 def _assumed(key: str, earlier: Mapping[str, Any], given: Mapping[str, str]) -> Any:
-    """Return what follows from earlier answers. Data grows by a quarter a year: a rule of thumb."""
+    """Return what follows from earlier answers. At today's traffic, data is taken to grow by a quarter a year."""
     rules: dict[str, Callable[[], Any]] = {
-        "software": lambda: _mentioned(readers.software, given.get("business", "")) or software.UNKNOWN,
+        "software": lambda: _product(given.get("business", "")),
         "database": lambda: _mentioned(readers.database, given.get("software", "")) or earlier["software"].database,
         "peak": lambda: 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0,
         "data": lambda: 0.0 if earlier["database"] is software.NO_DATABASE else 5.0,
         "data_growth": lambda: earlier["data_gb"] * earlier["growth"] / 4,
-        "uploads": lambda: 5.0,
         "uploads_growth": lambda: earlier["uploads_gb"] * earlier["growth"] / 4,
-        "page_ms": lambda: earlier["software"].page_ms,
+        "page_ms": lambda: earlier["software"].page_ms * (API_SHARE if _is_api(earlier) else 1),
     }
     return rules[key]()
 
 
+def _is_api(earlier: Mapping[str, Any]) -> bool:
+    return earlier["business"] is Business.SERVICE and earlier["traffic"].counted is Counted.REQUESTS
+
+
+def _product(business: str) -> software.Software:
+    """Return the PHP product in "a shop with WordPress". Other names are ordinary words: "a shop for windows"."""
+    found = _mentioned(readers.software, business)
+    return found if found and found.hosted else software.UNKNOWN
+
+
 def _mentioned(read: Callable[[str], Any], text: str) -> Any:
-    """Return what the answer to another question gave away: "a shop with WordPress"."""
+    """Return what the answer to another question gave away: "Java with Oracle"."""
     try:
         return read(re.sub(r"\b(an)?other\b", "", plain(text)))
     except WordError:

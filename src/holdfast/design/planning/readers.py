@@ -129,10 +129,10 @@ def loss(text: str) -> Loss:
 def staff(text: str) -> Staff:
     """Read who looks after the servers."""
     words = {
-        Staff.TEAM: "team|department|on.call",
+        Staff.TEAM: "^team$|(it|ops|operations|sre) (team|department)|on.?call|24/7",
         Staff.NOBODY: "nobody|no.?one|none|no (admin(istrator)?|it|staff)",
         Staff.ADMINISTRATOR: "(sys)?admin(istrator)?s?|agency|contractor|freelancer|devops",
-        Staff.DEVELOPER: "developers?|devs?|programmers?|engineers?",
+        Staff.DEVELOPER: "developers?|development|devs?|programmers?|engineers?",
     }
     return choice(text, words, (Staff.ADMINISTRATOR, Staff.DEVELOPER) if "no" not in text else (Staff.NOBODY,))
 

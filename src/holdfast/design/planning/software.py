@@ -20,6 +20,11 @@ class Database:
     early_failover: bool = False
     instead: str = ""
 
+    @property
+    def in_cluster(self) -> bool:
+        """Whether a plan has to provide for it."""
+        return bool(self.engine or self.instead)
+
     def __str__(self) -> str:
         return self.name
 
@@ -30,7 +35,7 @@ class Software:
 
     ``page_ms``: processor time for one page with its queries. ``worker_gb``: its memory for each processor. Both are
     rules of thumb. ``database``: the usual one. ``start``: the options of a layer that runs it. ``tried``: whether
-    one of the examples is such an application.
+    one of the examples is such an application. ``folder``: the first application that `init` writes for it.
     """
 
     name: str
@@ -40,6 +45,12 @@ class Software:
     start: str = ""
     worker_gb: float = 0.5
     tried: bool = True
+    folder: str = "app"
+
+    @property
+    def hosted(self) -> bool:
+        """Whether it is PHP, which every hosting company runs."""
+        return self.folder != "app"
 
     def __str__(self) -> str:
         return self.name
@@ -54,6 +65,7 @@ DEFAULT_DATABASE = Database(
     early_failover=True,
 )
 MYSQL = Database("MySQL/MariaDB", "mysql|mariadb|percona", "galera", "buffer_pool: {}mb")
+MYSQL_ADVICE = "The database will be MariaDB with Galera, which differs a little from MySQL. Try an import early."
 NO_DATABASE = Database("none", "none|no database|^no$")
 EXTERNAL = Database("external", "external")
 SQLITE = Database("SQLite", "sqlite", instead="one server with a warm spare")
@@ -69,12 +81,18 @@ DATABASES = (
     NO_DATABASE,
 )
 
-WOOCOMMERCE = Software("WooCommerce", "woo ?commerce", 300, MYSQL)
-WORDPRESS = Software("WordPress", "word ?press", 150, MYSQL)
+WOOCOMMERCE = Software("WooCommerce", "woo ?commerce", 300, MYSQL, folder="wordpress")
+WORDPRESS = Software("WordPress", "word ?press", 150, MYSQL, folder="wordpress")
 PHP = Software(
-    "PHP", "php|laravel|symfony|drupal|joomla|typo3|magento|shopware|prestashop|moodle|nextcloud", 100, MYSQL
+    "PHP",
+    "php|laravel|symfony|drupal|joomla|typo3|magento|shopware|prestashop|moodle|nextcloud",
+    100,
+    MYSQL,
+    folder="site",
 )
-CONTAINER = Software("a container", "containers?|docker|podman", 50, DEFAULT_DATABASE, "image: Containerfile")
+CONTAINER = Software(
+    "a container", "containers?|docker|podman", 50, DEFAULT_DATABASE, "source: app, image: Containerfile"
+)
 PACKAGE = Software("a Debian package", "package", 50, DEFAULT_DATABASE, "package: NAME, command: NAME")
 WINDOWS = Software("a Windows program", r"windows|iis|(asp)?\.net framework", 50, DEFAULT_DATABASE, tried=False)
 OTHER = Software(
@@ -85,10 +103,20 @@ SOFTWARE = (
     WOOCOMMERCE,
     WORDPRESS,
     Software(
-        "Django", "django", 50, DEFAULT_DATABASE, "command: gunicorn wsgi, before_release: python manage.py migrate"
+        "Django",
+        "django",
+        50,
+        DEFAULT_DATABASE,
+        "source: app, command: gunicorn wsgi, before_release: python manage.py migrate",
     ),
     Software("Rails", "rails|ruby", 80, DEFAULT_DATABASE, CONTAINER.start, 0.75, tried=False),
-    Software("Node.js", r"(node|next)(\.?js)?|express|typescript", 20, DEFAULT_DATABASE, "command: node server.js"),
+    Software(
+        "Node.js",
+        r"(node|next)(\.?js)?|express|typescript",
+        20,
+        DEFAULT_DATABASE,
+        "source: app, command: node server.js",
+    ),
     Software("Java", "java|spring|tomcat|kotlin", 30, DEFAULT_DATABASE, CONTAINER.start, 1.0, tried=False),
     WINDOWS,
     PHP,

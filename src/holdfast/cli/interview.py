@@ -1,0 +1,56 @@
+"""The questions of `holdfast init` on a terminal."""
+
+import sys
+
+from holdfast.cli.terminal import complain, say
+from holdfast.design.planning.answers import Answers
+from holdfast.design.planning.questions import QUESTIONS, checked, in_words, understood
+from holdfast.model.errors import StoppedError
+from holdfast.model.words import WordError
+
+BACK, HELP = "back", "?"
+_HOW = f"Answer in your own units. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
+
+
+def interview(given: dict[str, str]) -> Answers:
+    """Ask each question, and say how its answer was understood. ``given``: earlier answers, which Enter keeps.
+
+    Raises StoppedError at Ctrl-C and Ctrl-D.
+    """
+    keys, index = [key for key, each in QUESTIONS.items() if each.asked], 0
+    say(_HOW)
+    while index < len(keys):
+        key = keys[index]
+        say(f"\n{index + 1}/{len(keys)} {QUESTIONS[key].text}\n  For example: {QUESTIONS[key].examples}")
+        text = _typed(f"  {key} [{in_words(understood(given), key)}]: ")
+        if text.lower() == BACK:
+            index = max(0, index - 1)
+        elif text == HELP:
+            say(_HOW)
+        elif not text:
+            index += 1
+        else:
+            try:
+                given = given | dict([checked(key, text)])
+            except WordError as error:
+                complain(f"  {error}; {error.hint}".removesuffix("; "))
+            else:
+                say(f"  {'Understood' if given[key] else 'Assumed'}: {in_words(understood(given), key)}")
+                index += 1
+    say("")
+    return understood(given)
+
+
+def _typed(prompt: str) -> str:
+    """Unlike `terminal.ask`, tell the end of input from an empty answer."""
+    sys.stderr.write(prompt)
+    sys.stderr.flush()
+    try:
+        line = sys.stdin.readline()
+    except UnicodeDecodeError:
+        return HELP
+    except KeyboardInterrupt:
+        line = ""
+    if not line:
+        raise StoppedError("interrupted; nothing is written")
+    return line.strip()

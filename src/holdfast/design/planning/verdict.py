@@ -1,0 +1,207 @@
+"""Whether Holdfast fits, what would fit instead, and what to know before deciding."""
+
+from collections.abc import Iterator, Sequence
+from math import isinf
+
+from holdfast.design.planning import software
+from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
+from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace
+from holdfast.design.planning.first_file import FEWEST, FOR_TWO, needs_early_failover
+from holdfast.design.planning.proposal import Alternative, Kind, Proposal, Refusal
+from holdfast.design.planning.size import LARGEST_DISK_GB, YEARS, processors
+from holdfast.design.planning.units import amount, rounded
+from holdfast.model.spec import Spec
+from holdfast.model.storage import backup_options
+
+# From here on, a page cache saves whole servers, and object storage is much cheaper than five copies on SSD.
+MANY_PROCESSORS, MANY_UPLOADS_GB = 8, 500
+
+
+def unsupported(answers: Answers) -> Iterator[Refusal]:
+    """Yield the reasons why no cluster can run this application."""
+    database, usual = answers.database, software.DEFAULT_DATABASE
+    if answers.software is software.WINDOWS:
+        yield Refusal(
+            "your application needs Windows, and Holdfast runs on Debian only",
+            "Ask its maker for a hosted version, or use a Windows failover cluster or replicated virtual machines.",
+        )
+    elif answers.software.folder == "wordpress" and database is not software.MYSQL:
+        yield Refusal(
+            f"it plans WordPress only with {software.MYSQL} in the cluster",
+            "WordPress nearly always uses that database. If yours does, answer `database: mysql`.",
+        )
+    elif database.instead:
+        outside = " Holdfast can then run the application alone (`database: external`)."
+        yield Refusal(
+            f"it runs {usual} and {software.MYSQL}, not {database}",
+            f"Keep your database and protect it with {database.instead}.{outside * (database is not software.SQLITE)}"
+            f" Or migrate to {usual} first, if the application supports it (`database: {usual}`)."
+            " The sizes and prices here assume that migration, and do not include its cost.",
+        )
+
+
+def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
+    """Yield what the answers need and a cluster file lacks."""
+    engine = answers.database.engine
+    if engine and "database" in answers.given and engine not in (each.engine for each in spec.of_kind("database")):
+        yield Refusal(f"the cluster file has no {answers.database}", f"Give it `database: {{engine: {engine}}}`.")
+    if answers.has_uploads and "uploads" in answers.given and not spec.of_kind("files"):
+        yield Refusal(
+            "the cluster file has no shared folder, so each upload would be on one server only",
+            "Add `uploads: {kind: files}`, and name that folder under the application's `files`.",
+        )
+
+
+def refusals(found: Proposal, cheaper: Sequence[str], no_standby: str) -> Iterator[Refusal]:
+    """Yield every reason why the cluster does not fit.
+
+    ``cheaper``: ways to save money. ``no_standby``: why `check` refuses it a second site.
+    """
+    yield from unsupported(found.answers)
+    if 0 < found.answers.servers < FEWEST:
+        yield Refusal(
+            "automatic failover takes three servers: two cannot tell which of them is cut off",
+            "Add servers until you have three (`servers: 3`), or run one with a warm spare and switch over by hand.",
+        )
+    if found.cluster is None:
+        yield _too_large(found)
+        return
+    for key, why in found.cluster.misses:
+        if key == "second_place" and no_standby:
+            only_uploads = "layer uploads" in no_standby and ";" not in no_standby
+            yield Refusal(
+                f"you want a standby site, and {no_standby}",
+                "Keep backups in the second place (`second_place: backups`). After a fire you restore them on new "
+                "servers: expect hours to a day of outage, and the loss of the latest changes."
+                + " If there are no uploads, or object storage can keep them, try `uploads: none`."
+                * only_uploads,
+            )
+        else:
+            yield Refusal(
+                why.replace("it ", f"a {found.cluster.name} ", 1), _remedy(key, found, found.cluster, cheaper)
+            )
+
+
+def _too_large(found: Proposal) -> Refusal:
+    load, most = found.load, max(each.processors for each in found.prices.servers)
+    more = f"Take more servers: a {able[0].name} would carry it." if (able := _clusters(found)) else ""
+    return Refusal(
+        f"no server in the price table is large enough (at most {most} processors and {LARGEST_DISK_GB:,} GB of "
+        f"disk): {rounded(load.planned_per_s)} requests a second need "
+        f"{rounded(max(1, processors(found.answers, load)))} processors in all, and in {YEARS} years there are "
+        f"{rounded(load.data_gb)} GB of data and {rounded(load.uploads_gb)} GB of uploads, plus backups and logs",
+        more
+        or "Check the factors of the load first; if you know your requests a second, give those as `traffic`. If the "
+        "figures are right, put a CDN in front, move uploads to object storage, or split the database.",
+    )
+
+
+def _clusters(found: Proposal) -> list[Alternative]:
+    return [each for each in found.alternatives if each.by_holdfast]
+
+
+def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[str]) -> str:
+    answers = found.answers
+    place = f"Nearly all of that is an assumed outage of the place itself ({amount(PLACE_S[answers.hosting])} a year)"
+    second = f"{place}. Only a standby site with a team on call, or a better place, shortens it."
+    if cluster.kind is Kind.TWO_SITES:
+        second = "Most of that is the wait for a person to switch sites. A team on call shortens it (`staff: team`)."
+    if answers.downtime_s < min(BY_HAND_S.values()):
+        second = (
+            "When a whole place fails, a person has to switch to a second site, and even a team on call needs about "
+            f"{amount(min(BY_HAND_S.values()))}. Anything faster takes three places and a database that spans them."
+        )
+    hosted = "A hosted shop, or managed hosting" if answers.business is Business.SHOP else "Managed hosting"
+    return {
+        "staff": f"{hosted} with daily backups, where the provider does that work. Or hire an agency for about "
+        f"{cluster.hours} hours a month (`staff: agency`).",
+        "outage": "Give every layer three hosts, and the front door a floating address or a load balancer."
+        if isinf(cluster.outage_s)
+        else "Every failover takes time. Allow for it in `outage`, and let clients try again meanwhile.",
+        "downtime": f"{second} If you meant dead servers only, give that limit as `outage` and drop `downtime`.",
+        "loss": "Give the database three hosts, and promise `durability: availability`.",
+        "second_place": "Add a standby site to the cluster file, or answer `second_place: backups`.",
+        "budget": " ".join(("Raise the budget, or put lower quotes into prices.yaml.", *cheaper)),
+    }[key]
+
+
+def savings(found: Proposal) -> Iterator[str]:
+    """Yield ways to make the cluster cheaper."""
+    answers, large = found.answers, processors(found.answers, found.load) > MANY_PROCESSORS
+    if large and answers.software.hosted:
+        yield "A page cache or CDN in front may allow much smaller servers: here PHP builds every page anew."
+    if found.load.uploads_gb > MANY_UPLOADS_GB:
+        yield "So many uploads are much cheaper in object storage, if the application can use it (`uploads: none`)."
+    if answers.hosting is Hosting.HYPERSCALER and found.prices.hyperscaler > 1:
+        yield "The same servers cost less at a hosting company (`hosting: rented`)."
+
+
+def closest(found: Proposal) -> str:
+    """Return which other alternative comes closest to the goals that were given; "" if none beats the cluster."""
+
+    def distance(each: Alternative) -> tuple[bool, int, int]:
+        missed = dict(each.misses).keys() & found.answers.given.keys()
+        return "staff" in missed, len(missed), each.monthly * ("budget" in missed)
+
+    best = min(found.alternatives, key=distance, default=None)
+    if best is None or (found.cluster and distance(best) >= distance(found.cluster)):
+        return ""
+    but = f" But {'; '.join(why for _, why in best.misses)}." if best.misses else ""
+    return f"Closest to your goals: {best.name}, for about {Money(best.monthly, found.prices.currency)} a month.{but}"
+
+
+def advice(found: Proposal, spec: Spec, cheaper: Sequence[str]) -> Iterator[str]:
+    """Yield what a buyer of this cluster should know, the weightiest first."""
+    if found.cluster is None:
+        return
+    budget, currency = found.answers.budget, found.prices.currency
+    others = (each for each in found.alternatives if not (each.by_holdfast or each.misses))
+    if (best := min((found.cluster, *others), key=lambda each: each.with_work(found.prices))) != found.cluster:
+        yield (
+            f"You may not need Holdfast: {best.name} meets your goals, too, for {Money(best.monthly, currency)} "
+            f"a month. Counting the work at {Money(found.prices.hour, currency)} an hour, that is cheaper."
+        )
+    if budget and budget.currency not in ("", currency):
+        yield f"Your budget was not checked: it is in {budget.currency}, and prices.yaml is in {currency}."
+    yield from _about_places(found.answers, spec)
+    yield from _about_software(found.answers)
+    yield from cheaper
+    if len(spec.by_site[0].hosts) > FOR_TWO or processors(found.answers, found.load) > 2 * MANY_PROCESSORS:
+        yield "Holdfast has been measured on small lab machines only. Test a cluster of this size before you buy it."
+    if "page_ms" not in found.answers.given:
+        yield (
+            f"The sizes assume {found.answers.page_ms:g} ms of processor time per request. Measure yours with "
+            "`holdfast load`, and give it as `page_ms`."
+        )
+
+
+def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
+    backups = spec.of_kind("backup")
+    if backups and not spec.sites and not any(each.elsewhere for it in backups for each in backup_options(it).to):
+        yield "A fire would destroy the data and all backups until you add a place outside under `backup.to`."
+    if answers.loss is Loss.NEVER and answers.second_place is not SecondPlace.NONE:
+        yield "No data is lost when a server dies. The loss of the whole place can still cost the latest changes."
+    if answers.hosting is not Hosting.OWN:
+        apart = "in three availability zones" if answers.hosting is Hosting.HYPERSCALER else "on different machines"
+        yield f"Order the servers {apart}, with a private network and the provider's load balancer in front."
+    else:
+        yield "Use separate machines: virtual servers on one computer die together."
+
+
+def _about_software(answers: Answers) -> Iterator[str]:
+    if answers.software is software.UNKNOWN:
+        yield "Find out what the application is built with. It must run on Linux, and on several servers at once."
+    if "database" not in answers.given and answers.software.folder != "wordpress":
+        yield f"Confirm that the application uses {answers.database}: another database changes this plan."
+    if answers.database is software.EXTERNAL:
+        yield "Your database is outside this plan. Its outages, backups and costs come on top."
+    if not answers.software.tried:
+        yield f"Holdfast runs {answers.software} as a container, but has no tested example of it. Try it in a lab."
+    if answers.software.folder == "wordpress":
+        yield "You will install plugins and updates with `holdfast release`, no longer in the browser."
+    if answers.database is software.MYSQL:
+        yield software.MYSQL_ADVICE
+    if needs_early_failover(answers):
+        yield f"Your limit of {amount(answers.outage_s)} needs `early_failover`, a young option. Try it in a drill."
+    if answers.business is Business.RECORDS:
+        yield "Holdfast does not encrypt disks or record who reads which data. Check what the law requires of you."
