@@ -4,6 +4,7 @@ import ast
 import inspect
 import re
 import textwrap
+from collections import Counter
 from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
@@ -32,6 +33,8 @@ from holdfast.views.description import description
 from test_contract import home
 
 FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"
+# What a page would repeat so often, it says once.
+COMMON = 5
 EXIT_MEANINGS = {
     Exit.OK: "done; healthy; nothing to report",
     Exit.ERROR: "a fault of the input, or something failed: the message says what, where and why",
@@ -54,6 +57,13 @@ SERVERS = {
     PROVE: "machines of a lab on this computer; drills also run on your own servers, where the file allows them",
 }
 
+UNIT_FAULTS = {
+    "kill": "kills it with all its processes",
+    "down": "kills it and keeps it from starting",
+    "hang": "stops it where it stands (SIGSTOP)",
+    "restart": "restarts it",
+}
+
 # The library's own types for these are not public.
 Command = Any
 Parameter = Any
@@ -73,8 +83,9 @@ def cli_page() -> str:
         "sets up completion for your shell. `-h` after any verb shows the same as below."
     )
     sections = [_section(words, command) for words, command in sorted(verbs().items())]
+    common = ["## Common options", "", "| option | meaning |", "|---|---|", *_common_rows()]
     head = ["# The command line", "", FRESH, "", *_verbs_tables(), _wrapped(text), ""]
-    return "\n".join([*head, *_exit_codes(), "", *sections])
+    return "\n".join([*head, *_exit_codes(), "", *common, "", *sections])
 
 
 def _wrapped(text: str) -> str:
@@ -100,11 +111,20 @@ def _exit_codes() -> list[str]:
     return ["## Exit codes", "", "| code | meaning |", "|---|---|", *rows]
 
 
+@cache
+def _common_rows() -> tuple[str, ...]:
+    """Return the rows of options that many verbs share word for word."""
+    options = (each for command in verbs().values() for each in command.params if not isinstance(each, TyperArgument))
+    return tuple(row for row, count in Counter(map(_row, options)).most_common() if row and count >= COMMON)
+
+
 def _section(words: str, command: Command) -> str:
-    rows = [row for each in command.params if (row := _row(each))]
+    rows = [row for each in command.params if (row := _row(each)) and row not in _common_rows()]
+    shared = ", ".join(f"`{each.opts[0]}`" for each in command.params if _row(each) in _common_rows())
+    common = ["", f"[Common options](#common-options): {shared}."] if shared else []
     table = ["", "| argument or option | meaning |", "|---|---|", *rows] if rows else []
     examples = ["", "```", *VERBS[words].examples, "```"]
-    return "\n".join([f"## holdfast {words}", "", _help(command), *examples, *table, ""])
+    return "\n".join([f"## holdfast {words}", "", _help(command), *examples, *table, *common, ""])
 
 
 def _help(command: Command) -> str:
@@ -215,7 +235,17 @@ def faults_page(design: Design) -> str:
 def _faults_table(faults: Iterable[Fault]) -> str:
     """Return a Markdown table of faults."""
     head = ["| fault | what is done | aimed at | needs | codes |", "|---|---|---|---|---|"]
-    return "\n".join([*head, *(_fault_row(fault) for fault in faults)]) + "\n"
+    named = {fault.name: fault for fault in faults}
+    stems = (name.removesuffix("-kill") for name in named if name.endswith("-kill"))
+    services = [stem for stem in stems if all(f"{stem}-{way}" in named for way in UNIT_FAULTS)]
+    alike = {stem: [named.pop(f"{stem}-{way}") for way in UNIT_FAULTS] for stem in services}
+    lines = ["Each of these services has four faults, all done over SSH:", ""]
+    lines += [f"- `SERVICE-{way}` {meaning}." for way, meaning in UNIT_FAULTS.items()]
+    lines += ["", "| service | aimed at | codes |", "|---|---|---|"]
+    for stem, own in alike.items():
+        codes = ", ".join(sorted({code for each in own for code in each.codes}))
+        lines.append(f"| `{stem}` | {own[0].target.replace('_', ' ')} | {codes} |")
+    return "\n".join([*lines, "", "The other faults:", "", *head, *map(_fault_row, named.values())]) + "\n"
 
 
 def _fault_row(fault: Fault) -> str:
@@ -226,9 +256,16 @@ def _fault_row(fault: Fault) -> str:
 
 def _scenarios_table(design: Design) -> str:
     """Return a Markdown table of the drills that a design allows; the fast suite is marked."""
-    head = ["| drill | what happens | what must hold | fast | codes |", "|---|---|---|---|---|"]
+    ((usual, _),) = Counter(each.promise for each in scenarios(design)).most_common(1)
+    head = [
+        f"Unless a row says otherwise, {usual}.",
+        "",
+        "| drill | what happens | what must hold | fast | codes |",
+        "|---|---|---|---|---|",
+    ]
     rows = (
-        f"| `{each.name}` | {each.title} | {each.promise} | {'yes' if each.fast else ''} | {', '.join(each.codes)} |"
+        f"| `{each.name}` | {each.title} | {'' if each.promise == usual else each.promise} | "
+        f"{'yes' if each.fast else ''} | {', '.join(each.codes)} |"
         for each in scenarios(design)
     )
     return "\n".join([*head, *rows]) + "\n"

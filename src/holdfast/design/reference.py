@@ -18,6 +18,17 @@ meaning, and `no`, `on` and `yes` are texts, not booleans. `holdfast check --exp
 with its value, defaults included; `holdfast schema` prints the JSON Schema for editors. Durations are numbers of
 seconds, or texts with a unit: `500ms`, `30s`, `2m`, `1h`.
 """
+_EVERY_LAYER = """\
+## Every layer
+
+Each heading below names a kind of layer and an engine for it. All layers take these keys:
+
+| key | type | default | meaning |
+|---|---|---|---|
+| `kind` | text | the layer's name | What the layer is. |
+| `engine` | text | the one marked as default below | The engine that serves the layer. |
+| `hosts` | list of text | all hosts | Names of the hosts it runs on, in any order. |
+"""
 
 
 def reference(components: Mapping[str, Component] | None = None) -> str:
@@ -35,10 +46,13 @@ def _document(found: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _layers(found: Mapping[str, Any]) -> Iterator[str]:
+    yield _EVERY_LAYER
     for layer, node in found["properties"]["layers"]["properties"].items():
         for form in node.get("anyOf", [node]):
             engine = form["properties"]["engine"]["const"]
-            yield _section(f"layers.{layer}: {engine}", form, f"layers.{layer}", found)
+            own = {key: each for key, each in form["properties"].items() if key not in ("kind", "engine", "hosts")}
+            default = "" if "engine" in form.get("required", ()) else " (default)"
+            yield _section(f"layers.{layer}: {engine}{default}", form | {"properties": own}, f"layers.{layer}", found)
 
 
 def _resolved(node: Mapping[str, Any], found: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -49,7 +63,8 @@ def _section(title: str, node: Mapping[str, Any], path: str, found: Mapping[str,
     head = "| key | type | default | meaning |\n|---|---|---|---|"
     required = node.get("required", ())
     rows = [_row(key, each, key in required, path, found) for key, each in node["properties"].items()]
-    return f"## {title}\n\n{_paragraph(node.get('description', ''))}\n\n{head}\n" + "\n".join(rows) + "\n"
+    table = "\n".join(("", head, *rows, "")) if rows else ""
+    return f"## {title}\n\n{_paragraph(node.get('description', ''))}\n{table}"
 
 
 def _paragraph(text: str) -> str:
