@@ -106,6 +106,8 @@ def home(component: str) -> Design:
         data["layers"] |= {"backup": {}, "logs": {}, "metrics": {"hosts": ["a", "b"]}}
         data["layers"]["app"] |= {"files": ["uploads"], "domains": ["shop.example.org"]}
         data["layers"]["edge"]["acme"] = "ops@example.org"
+        if component == "announcer":
+            data["layers"]["edge"]["announce"] = {"command": "move-ip", "dry_run": "show-ip", "key": "token"}
     return make_design(read(json.dumps(data)))
 
 

@@ -61,7 +61,8 @@ def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -
         hosts = (host for host in spec.at(site.name).hosts if host.name in document.hosts)
         for name, message, _ in rules.misplaced(site.network, True, {host.name: host.address for host in hosts}):
             yield Fault(("hosts", name, "address"), message, f"check its site, or set sites.{site.name}.network")
-        if (vip := document.sites[site.name].vip) and IPv4Address(vip) not in site.network:
+        vip = document.sites[site.name].vip
+        if vip and IPv4Address(vip) not in site.network and not spec.entry.moved_by_provider:
             yield Fault(("sites", site.name, "vip"), f"vip {vip} lies outside the network {site.network}")
     first, second = spec.sites
     if first.network.overlaps(second.network):

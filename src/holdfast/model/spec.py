@@ -8,6 +8,7 @@ from zlib import crc32
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from holdfast.model.announce import Announce
 from holdfast.model.rotation import Phase
 from holdfast.model.words import Address, BodySize, Interface, SiteName, SubFolder
 
@@ -48,6 +49,11 @@ class EntryOptions(Options):
 
     vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
     interface: Interface = Field(default="", description="Interface that carries it; by default the host's own.")
+    announce: Announce | None = Field(
+        default=None,
+        description="How customers follow where the network does not lead them: `{command, dry_run, packages, key}` "
+        "moves a provider's address, `{dns, key}` points your domains to the site in charge.",
+    )
     acme: str = Field(
         default="",
         pattern=r"^([^@\s]+@[^@\s]+)?$",
@@ -61,6 +67,11 @@ class EntryOptions(Options):
         default="64m",
         description="Largest request body (upload): 512k, 16m, 2g; 0 for any. A larger one is answered with 413.",
     )
+
+    @property
+    def moved_by_provider(self) -> bool:
+        """Whether a provider routes the floating address. It may then lie outside the hosts' network."""
+        return bool(self.announce and self.announce.command)
 
     @property
     def visited_as(self) -> str:

@@ -122,6 +122,12 @@ class PublicCertificateTerms(Terms):
     challenges: str
 
 
+class RelayTerms(Terms):
+    """Where a front door takes the requests that the other site passes on."""
+
+    kind = "relay"
+
+
 class PageTerms(Terms):
     """The page that shows how the cluster is."""
 

@@ -2,6 +2,7 @@
 
 import json
 
+from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import LASTING, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit
@@ -17,7 +18,7 @@ INTERFACE, RELEASE, PROBE = f"{TOOLS}/vip-interface", f"{TOOLS}/vip-release", f"
 # What looks after the host for keepalived: a service of its own.
 PACKAGE, MODULES = "vip_watch", ("__init__", "__main__", "gateway", "peers", "quorum")
 WATCH_UNIT, WATCH_FACTS = "vip-watch.service", "/etc/holdfast/vip.json"
-RUN = "/run/holdfast-vip"
+RUN = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
 # The first standby takes over after twelve silent adverts and the skew, 0.25 s; each further one 0.08 s later. With
@@ -111,6 +112,7 @@ def settings(context: Context) -> dict[str, object]:
         "memory_s": MEMORY_S,
         "peer_port": PEER_PORT,
         "router": router_id(context.spec.entry.vip or ""),
+        **({"moved_by_provider": True} if context.spec.entry.moved_by_provider else {}),
     }
 
 

@@ -3,6 +3,7 @@
 import re
 from dataclasses import asdict
 
+from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, names_of, options_of
 from holdfast.model.component import Context, Declaration, Drain, Need, Offer
 from holdfast.model.parts import (
@@ -51,7 +52,7 @@ UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 OLD_RELOADS = 4
 
 
-def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Open to everybody on 443 and 80; reaches the applications through the balancers of the edge hosts."""
     # What proves from its own host that the public port works, and the unit that must outlive its users.
     terms = EntryTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
@@ -59,7 +60,8 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     # Without an application nginx is still a sound server: it answers 502 until the first is there.
     public = Need("public-certificate", optional=True, flow=False)
     needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public)
-    return Declaration((*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), needs, ports=(NOWHERE_PORT,), user=USER)
+    declared = Declaration((*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), needs, ports=(NOWHERE_PORT,), user=USER)
+    return with_relay(declared) if spec.sites else declared
 
 
 def drain_host(_context: Context) -> Drain:
@@ -78,6 +80,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("procps"),
         Package("logrotate"),
         *_certificate(context),
+        *_relay_identity(context),
         Directory(FOLDER),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
@@ -112,6 +115,7 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "uploads": uploads(options),
         "below": below,
         "edges": [each.address for each in context.peers if each != context.host],
+        "relay": relay_of(context),
         "finish_s": FINISH_S,
         "local_name": LOCAL_NAME,
         **_shown(context),
@@ -174,7 +178,7 @@ def _reloading(path: str, content: str, mode: int = 0o644) -> File:
 
 def _certificate(context: Context) -> tuple[Part, ...]:
     options = options_of(context.layer)
-    declared = _users_own(options) if options.certificate else (_cluster_made(context, options),)
+    declared = _users_own(options) if options.certificate else (_cluster_made(context),)
     name = "edge/own" if options.certificate else "pki/edge"
     return (
         *declared,
@@ -183,14 +187,30 @@ def _certificate(context: Context) -> tuple[Part, ...]:
     )
 
 
+def _relay_identity(context: Context) -> tuple[Part, ...]:
+    if not (relay := relay_of(context)):
+        return ()
+    own = f"pki/{PURPOSE}/{context.host.name}"
+    return (
+        _reloading(relay.certificate, value(f"{own}.crt")),
+        _reloading(relay.key, value(f"{own}.key"), mode=0o600),
+        _reloading(relay.authority, value(f"pki/ca/{PURPOSE}.crt")),
+    )
+
+
 def _users_own(options: NginxOptions) -> tuple[Part, ...]:
     return (Secret("edge/own.crt", file=options.certificate), Secret("edge/own.key", file=options.key))
 
 
-def _cluster_made(context: Context, options: NginxOptions) -> Certificate:
+def _addresses(site: Spec) -> tuple[str, ...]:
+    own = tuple(site.host(name).address for name in site.hosts_of("edge"))
+    return (site.entry.vip, *own) if site.entry.vip else own
+
+
+def _cluster_made(context: Context) -> Certificate:
     names = names_of(context.spec, context.layer)
-    own = tuple(host.address for host in context.peers)
-    addresses = (options.vip, *own) if options.vip else own
+    sites = [context.spec.at(each.name) for each in context.spec.sites] or [context.spec]
+    addresses = tuple(dict.fromkeys(address for site in sites for address in _addresses(site)))
     # The short name is for people only, and X.509 allows 64 characters.
     common = next(name for name in (*names, context.spec.name) if len(name) <= 64)
     # One certificate for all edge hosts: a client must see the same one whoever holds the address.

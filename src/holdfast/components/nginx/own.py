@@ -10,12 +10,13 @@ from holdfast.model.spec import Finding, Layer, Problem, Spec
 def files(layer: Layer) -> Mapping[str, str]:
     """Return the options that name a file of the user, with its path."""
     options = options_of(layer)
-    return {"certificate": options.certificate, "key": options.key} if options.certificate else {}
+    own = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
+    return own | ({"announce.key": options.announce.key} if options.announce and options.announce.key else {})
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:
     """Return what is wrong with the certificate and its key, or soon will be."""
-    if not texts:
+    if "certificate" not in texts:
         return ()
     from holdfast.components.nginx.tls import faults
 

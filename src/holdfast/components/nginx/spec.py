@@ -83,7 +83,7 @@ def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         return ()
     path = ("layers", layer.name, "vip")
     address = IPv4Address(vip)
-    if address not in spec.network:
+    if address not in spec.network and not options_of(layer).moved_by_provider:
         return (Problem(path, f"vip {vip} lies outside the network {spec.network}", "take an unused one of it"),)
     if address in (spec.network.network_address, spec.network.broadcast_address):
         return (Problem(path, f"vip {vip} is the network's own or broadcast address", "take an unused one"),)

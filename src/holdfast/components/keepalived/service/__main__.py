@@ -172,7 +172,8 @@ def main(settings: dict[str, Any]) -> None:
         memory_s, others = settings["memory_s"], [each for each in hosts if each != own]
         gateway = Gateway(hosts[own], settings["vip"], memory_s)
         peers = Peers(own, others, holding.held_s, memory_s, gateway)
-        lines = Lines(peers, hosts, settings["peer_port"], settings["router"], hears_adverts(), Pings(gateway))
+        pings = Pings(gateway, settings.get("moved_by_provider", False))
+        lines = Lines(peers, hosts, settings["peer_port"], settings["router"], hears_adverts(), pings)
         alone(lambda: keep_asking(lines, partial(yields, folder)))
     listen(folder / "news", folder / "holder", holding)
 

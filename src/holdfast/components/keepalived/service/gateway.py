@@ -65,10 +65,15 @@ class Gateway:
 
 
 class Pings:
-    """The sockets to the gateway, one for each address that it answers to. They never block."""
+    """The sockets to the gateway, one for each address that it answers to. They never block.
 
-    def __init__(self, gateway: Gateway) -> None:
+    ``moved_by_provider``: answers to the floating address come only seconds after a takeover, which would look like
+    another holder. So none are asked for.
+    """
+
+    def __init__(self, gateway: Gateway, moved_by_provider: bool = False) -> None:
         self.gateway = gateway
+        self.floating = () if moved_by_provider else (gateway.vip,)
         self.mark, self.address = os.getpid() & 0xFFFF, ""
         self.sockets: dict[str, socket.socket] = {}
 
@@ -76,7 +81,7 @@ class Pings:
         """Ask for an answer to this host's own address, and to the floating one while it is here."""
         if (address := gateway_in(ROUTES.read_text())) != self.address:
             self.address, self.sockets = address, {}
-        for source in (self.gateway.own, *([self.gateway.vip] if holds else [])) if address else ():
+        for source in (self.gateway.own, *(self.floating if holds else ())) if address else ():
             self.gateway.asked[source] += 1
             with suppress(OSError):
                 if source not in self.sockets:

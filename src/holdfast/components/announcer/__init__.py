@@ -1,0 +1,18 @@
+"""The announcer: tells a provider or a name server where customers must go."""
+
+from holdfast.components.announcer.build import build, declare, place
+from holdfast.components.announcer.spec import check
+from holdfast.components.announcer.watch import probes
+from holdfast.model.contract import Component, Rules
+
+component = Component(
+    name="announcer",
+    purpose="tells your provider or name server where visitors must go",
+    beside="edge",
+    vital=False,
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+    rules=Rules(check=check),
+)

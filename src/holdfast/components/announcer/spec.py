@@ -1,0 +1,17 @@
+"""Clusters in which there is nothing to announce."""
+
+from holdfast.model.spec import Layer, Problem, Spec
+
+
+def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+    """Refuse a command that several hosts would run against each other, and DNS updates that would move nobody."""
+    path = ("layers", layer.name, "announce")
+    if spec.entry.moved_by_provider:
+        if len(layer.hosts) > 1 and not spec.entry.vip:
+            message = f"without a vip, {' and '.join(layer.hosts)} would each lead customers to themselves"
+            return (Problem(path, message, "set vip: its holder runs the command", on_key=True),)
+    elif not spec.sites:
+        return (Problem((*path, "dns"), "dns leads customers to another site, and there is none", "use command"),)
+    elif not spec.domains:
+        return (Problem((*path, "dns"), "dns has no name to update", "give the application its domains"),)
+    return ()

@@ -1,0 +1,51 @@
+"""A small cluster without a database, for tests of how customers find their way in."""
+
+import json
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from holdfast.cli.lab import new_lab
+from holdfast.design.design import make_design
+from holdfast.design.load import load
+from holdfast.lab.host import attempt
+from holdfast.lab.lab import Lab
+from lab.cluster import ROOT, LabCluster
+from lab.traces import traces
+
+NAME = "shop.example.org"
+APP = f"{{source: mirror, command: python3 mirror.py, domains: [{NAME}]}}"
+
+
+@contextmanager
+def machines(folder: Path, spec: str) -> Iterator[LabCluster]:
+    """Make machines from the image of the shared cluster: another one would have to be built."""
+    shutil.copytree(ROOT / "tests/data/mirror", folder / "mirror")
+    made, example = LabCluster(folder, spec), make_design(load(ROOT / "cluster.yaml"))
+    lab = Lab(replace(new_lab(made.file, made.design).plan, packages=example.packages()), print)
+    try:
+        lab.up()
+        yield made
+    finally:
+        lab.down()
+    assert traces(lab) == []
+
+
+def visit(cluster: LabCluster, address: str, *options: str, stdin: str = "") -> dict[str, Any]:
+    """Return what the application says to a visitor of an address, or curl's ``error``."""
+    where = ("--cacert", str(cluster.authority), "--resolve", f"{NAME}:443:{address}", f"https://{NAME}/a%2Fb?c")
+    done = attempt(("curl", "-fsS", "--noproxy", "*", "--max-time", "10", *where, *options), stdin)
+    return {"error": done.stderr} if done.returncode else dict(json.loads(done.stdout))
+
+
+def seconds_until(holds: Callable[[], object], within_s: float = 60.0) -> float:
+    """Wait for a condition; return how long that took."""
+    begun = time.monotonic()
+    while not holds():
+        assert time.monotonic() - begun < within_s
+        time.sleep(0.1)
+    return time.monotonic() - begun

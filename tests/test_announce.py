@@ -1,0 +1,50 @@
+"""The hook that leads customers to a host or a site."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.announcer.build import settings
+from holdfast.components.announcer.service.announce import last_words, main
+from holdfast.design.errors import SpecError
+from holdfast.model.announce import Announce
+from holdfast.model.member import Member
+from test_sites import FILE, design, spec_of
+
+
+@pytest.mark.slow
+def test_a_site_announces_once_in_each_of_its_terms_and_until_that_works(tmp_path: Path) -> None:
+    key, term, calls, file = (tmp_path / name for name in ("key", "term", "calls", "settings"))
+    command = f'grep -q good "$HOLDFAST_KEY_FILE"; echo $HOLDFAST_SITE $HOLDFAST_TERM $HOLDFAST_ADDRESS >> {calls}'
+    designed = settings(design().contexts[Member("nginx", "z")], Announce(command=command, dry_run="true"))
+    file.write_text(json.dumps(designed | {"state": str(tmp_path), "key": str(key), "in_charge": str(term)}))
+    key.write_text("expired")
+    assert main("announce", str(file)) == 0
+    term.write_text("2\n")
+    assert main("announce", str(file)) == 1
+    key.write_text("good")
+    for number in "224":
+        term.write_text(number)
+        assert main("announce", str(file)) == 0
+    assert calls.read_text() == "south 2 10.92.0.11\nsouth 4 10.92.0.11\n"
+
+
+def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
+    assert last_words("trying\nbad token 'abcDEF123+/456'\n", "Token: abcDEF123+/456\n") == "bad token '***'"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("announce", "said"),
+    [
+        ("{key: k}", "either command or dns"),
+        ("{command: move}", "command and dry_run together"),
+        ("{dns: 192.0.2.53}", "a key for dns"),
+        ("{dns: 192.0.2.53, key: k}", "no name to update"),
+        ("{command: move, dry_run: show}", "a and b would each lead customers"),
+    ],
+)
+def test_a_hook_that_cannot_work_is_refused(announce: str, said: str) -> None:
+    with pytest.raises(SpecError, match=said):
+        spec_of(FILE.replace("vip: 10.91.0.100", f"announce: {announce}"))
