@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.design.design import Design, make_design, problems
 from holdfast.model.contract import Component
-from holdfast.model.outage import NONE, Loss, Outage
+from holdfast.model.outage import NONE, Impact, Loss, Outage
 from holdfast.model.spec import Host, Spec
 
 
@@ -38,10 +38,29 @@ class Cost:
         """Whether something stays away until what failed is back."""
         return any(each.lasts for each in self.outages.values())
 
+    @property
+    def noticed(self) -> Mapping[Impact, float]:
+        """What visitors notice and for how many seconds, the worst first; without what a worse impact outlasts."""
+        found: dict[Impact, float] = {}
+        for each in sorted(self.outages.values(), key=lambda each: (-each.impact, -each.seconds)):
+            if each.impact and each.seconds > max(found.values(), default=0.0):
+                found[each.impact] = each.seconds
+        return found
+
+    @property
+    def noticed_s(self) -> float:
+        """How long visitors notice anything; infinite: until what failed is back."""
+        return max(self.noticed.values(), default=0.0)
+
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data; ``seconds`` is null for an outage that lasts."""
         outages = {
-            name: {"seconds": None if each.lasts else each.seconds, "what": each.what, "lost": each.lost}
+            name: {
+                "seconds": None if each.lasts else each.seconds,
+                "what": each.what,
+                "lost": each.lost,
+                "impact": each.impact.name.lower(),
+            }
             for name, each in self.outages.items()
         }
         return {"failure": self.failure.name, "outages": outages}

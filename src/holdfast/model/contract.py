@@ -1,6 +1,6 @@
 """Contract: what an engine's folder exports, and all that the core can make of it."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -13,6 +13,7 @@ from holdfast.model.diagnosis import Symptom
 from holdfast.model.fault import Fault, Milestone
 from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
+from holdfast.model.note import Note
 from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part
 from holdfast.model.recipe import Recipe
@@ -29,7 +30,7 @@ _AWAY = while_one_is_left("it is away")
 class Rules:
     """What only the engine knows of a spec: `holdfast check`.
 
-    - ``check``: errors. ``foresee``: weaknesses.
+    - ``check``: errors. ``foresee``: weaknesses. ``notes``: what `holdfast describe` says about the layer.
     - ``outage``: what customers notice when some of its members fail at once, by the rules that it follows itself.
     - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
       their texts, by option. Nothing of them is in the design.
@@ -44,6 +45,7 @@ class Rules:
         lambda _spec, _layer, _texts, _now: ()
     )
     not_in_lab: tuple[str, ...] = ()
+    notes: Callable[[Spec, Layer], Iterable[Note]] = lambda _spec, _layer: ()
 
 
 @dataclass(frozen=True, slots=True)

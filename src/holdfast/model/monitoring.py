@@ -38,6 +38,11 @@ class MonitoringOptions(Options):
 
     page: Page = Field(default=Page(), description="The page that shows how the cluster is.")
 
+    @property
+    def alerts_somebody(self) -> bool:
+        """Whether its alerts reach a person."""
+        return False
+
 
 @dataclass(frozen=True, slots=True)
 class Chart:

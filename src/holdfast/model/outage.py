@@ -2,7 +2,22 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import IntEnum
 from math import inf, isinf
+
+
+class Impact(IntEnum):
+    """Which requests of an ordinary application an outage hits; the worst comes last.
+
+    An ordinary application has one address for its database, the leader's. So its reads fail with its writes.
+    """
+
+    NOBODY = 0
+    CACHE = 1
+    UPLOADS = 2
+    SOME_VISITORS = 3
+    DATABASE = 4
+    EVERYBODY = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +41,7 @@ class Outage:
     seconds: float = 0.0
     what: str = ""
     lost: str = ""
+    impact: Impact = Impact.EVERYBODY
 
     @property
     def lasts(self) -> bool:
@@ -34,9 +50,9 @@ class Outage:
 
 
 LASTING = inf
-NONE = Outage()
+NONE = Outage(impact=Impact.NOBODY)
 
 
-def while_one_is_left(what: str) -> Callable[[object, Loss], Outage]:
+def while_one_is_left(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
     """Return the rule of an engine whose members each serve on their own; ``what`` does not work without any."""
-    return lambda _context, loss: NONE if loss.left else Outage(LASTING, what)
+    return lambda _context, loss: NONE if loss.left else Outage(LASTING, what, impact=impact)

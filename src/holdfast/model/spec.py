@@ -78,6 +78,11 @@ class EntryOptions(Options):
         """The ``Host`` that a visitor's browser sends, "" when nothing is known of it."""
         return self.vip or ""
 
+    @property
+    def balanced(self) -> bool:
+        """Whether a load balancer stands in front."""
+        return False
+
 
 class SiteOptions(Options):
     """Options that every engine of applications has: the names under which visitors find one."""

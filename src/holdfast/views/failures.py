@@ -3,12 +3,20 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.design.failures import Cost
-from holdfast.model.outage import Outage
+from holdfast.model.outage import LASTING, Impact, Outage
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.words import listed
 
 # So many are named of those that cost the same.
 NAMES = 8
+IMPACTS = {
+    Impact.CACHE: "requests that depend on the cache fail",
+    Impact.UPLOADS: "uploaded files are unavailable",
+    Impact.SOME_VISITORS: "some visitors cannot reach the site",
+    Impact.DATABASE: "requests that use the database fail",
+    Impact.EVERYBODY: "the site is unreachable",
+}
+READS = "While the database saves nothing, reads fail too, unless the application sends them to DATABASE_REPLICA_URL."
 
 
 def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
@@ -21,6 +29,8 @@ def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str)
         say(("When two fail at once, besides what each costs alone", "bold")),
         *_groups(worse(one, two)),
     ]
+    if any(Impact.DATABASE in each.noticed for each in one):
+        lines += [BLANK, say(READS)]
     return Page((*lines, *([BLANK, say((f"→ {remedy}", "cyan"))] if remedy else [])))
 
 
@@ -63,3 +73,12 @@ def outage_words(outage: Outage) -> str:
     how_long = "until it is back" if outage.lasts else f"for {outage.seconds:g} s"
     lost = f"; {outage.lost} may be lost" if outage.lost else ""
     return f"{outage.what}, {how_long}{lost}"
+
+
+def noticed_words(cost: Cost) -> str:
+    """Return what visitors notice of a failure, the longest first."""
+    found = (
+        f"{IMPACTS[impact]} {'until the failure is repaired' if seconds == LASTING else f'for up to {seconds:g} s'}"
+        for impact, seconds in reversed(tuple(cost.noticed.items()))
+    )
+    return "; ".join(found) or "visitors notice nothing"

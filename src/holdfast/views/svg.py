@@ -11,7 +11,7 @@ from holdfast.views.curves import between_neighbours, curve, drawable, ports
 from holdfast.views.layout import LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, Label, Layout, labels, lay_out
 from holdfast.views.palette import HUES, SIGNS, css
 from holdfast.views.picture import Link, entrances, links, offered, peer_reasons
-from holdfast.views.topology import promise_words, zones
+from holdfast.views.topology import promise_words, spread_words
 from holdfast.views.words import counted, listed, unique
 from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 
@@ -76,10 +76,9 @@ def _document(design: Design, layout: Layout, parts: Iterable[str], top: float =
 
 
 def _heading(design: Design, layout: Layout, status: Status | None) -> Iterable[str]:
-    hosts, places = counted(len(design.spec.hosts), "host"), counted(len(zones(design)), "zone")
     count = counted(len(design.members), "member")
     yield text(MARGIN, 44, design.spec.name, "title")
-    yield text(MARGIN, 66, f"{count} on {hosts} in {places} · design {design.name}", "sub")
+    yield text(MARGIN, 66, f"{count} on {spread_words(design)} · design {design.name}", "sub")
     yield text(MARGIN, 84, f"promised: {promise_words(design.spec.promises)}", "sub")
     if status:
         yield _health(layout, status)

@@ -31,9 +31,15 @@ def _section(title: str, lines: list[str]) -> list[str]:
 
 
 def _title(design: Design) -> str:
-    hosts, found = counted(len(design.spec.hosts), "host"), counted(len(zones(design)), "zone")
     members = counted(len(design.members), "member")
-    return f"{design.spec.name}: {members} on {hosts} in {found} (design {design.name})"
+    return f"{design.spec.name}: {members} on {spread_words(design)} (design {design.name})"
+
+
+def spread_words(design: Design) -> str:
+    """Return how many hosts there are, and in how many zones if the file names any."""
+    hosts = counted(len(design.spec.hosts), "host")
+    named = any(host.zone != host.name for host in design.spec.hosts)
+    return f"{hosts} in {counted(len(zones(design)), 'zone')}" if named else hosts
 
 
 def _promise(promises: Promises) -> str:

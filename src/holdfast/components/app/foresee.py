@@ -1,6 +1,8 @@
 """Weaknesses of an application that its options show before it runs."""
 
 from holdfast.components.app.spec import options_of
+from holdfast.model.component import Context
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.words import shell_sign, shown
 
@@ -8,6 +10,16 @@ from holdfast.model.words import shell_sign, shown
 def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what a command that waits for a shell, a single host, or a single zone of them would cost."""
     return (*_unread(layer), *_unsaved(spec, layer), *_alone(spec, layer), *_moving(layer))
+
+
+def outage(context: Context, loss: Loss) -> Outage:
+    """Return what the death of members costs: any one serves, but files that are not shared go with their host."""
+    options = options_of(context.layer)
+    if not loss.left:
+        return Outage(LASTING, "no application answers")
+    if len(loss.left) < len(context.peers) and len(options.shared_files(context.spec)) < len(options.files):
+        return Outage(LASTING, "files that are not shared are missing", "files in no backup yet", Impact.UPLOADS)
+    return NONE
 
 
 def _moving(layer: Layer) -> tuple[Finding, ...]:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from holdfast.model.component import Context
-from holdfast.model.outage import LASTING, NONE, Loss, Outage
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Host, Layer, Problem, Spec
 
 _SMALL, _LARGE = 3, 5
@@ -87,7 +87,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: without a majority they agree on nothing."""
     if len(loss.left) > len(context.peers) // 2:
         return NONE
-    return Outage(LASTING, f"no failover of {_led(context.spec)}")
+    return Outage(LASTING, f"no failover of {_led(context.spec)}", impact=Impact.NOBODY)
 
 
 def _led(spec: Spec) -> str:

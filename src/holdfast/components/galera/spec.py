@@ -7,7 +7,7 @@ from pydantic import Field, PlainValidator
 
 from holdfast.components.galera.parameters import fault_of, plain
 from holdfast.model.component import Context
-from holdfast.model.outage import LASTING, NONE, Loss, Outage
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
 from holdfast.model.words import size, size_form
@@ -117,5 +117,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     if len(loss.left) == len(context.peers):
         return NONE
     if 2 * len(loss.left) <= len(context.peers):
-        return Outage(LASTING, "nothing can be read or saved: too few servers of the database are left")
-    return Outage(FAILOVER_S, "nothing new is saved")
+        return Outage(
+            LASTING, "nothing can be read or saved: too few servers of the database are left", impact=Impact.DATABASE
+        )
+    return Outage(FAILOVER_S, "nothing new is saved", impact=Impact.DATABASE)

@@ -2,6 +2,7 @@
 
 from holdfast.components.gluster.build import build, data, declare, place
 from holdfast.components.gluster.faults import faults
+from holdfast.components.gluster.notes import notes
 from holdfast.components.gluster.spec import FolderOptions, check, foresee, outage
 from holdfast.components.gluster.watch import irreplaceable, probes
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
@@ -17,7 +18,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data, replicated=True, fixed=True),
-    rules=Rules(check=check, foresee=foresee, outage=outage),
+    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
     leading=Leading(irreplaceable=irreplaceable),
     drills=Drills(faults=faults),
 )

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from holdfast.model.component import Context
 from holdfast.model.folders import owner, users
-from holdfast.model.outage import LASTING, Loss, Outage
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
 
 # Two of three decide: so neither side of a split takes what the other one refuses.
@@ -71,5 +71,5 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs."""
     left = loss.left & set(context.layer.hosts)
     if len(left) < MAJORITY:
-        return Outage(LASTING, "uploaded files can neither be read nor written")
-    return Outage(SILENCE_S if len(left) < COPIES else 0.0, "uploads wait")
+        return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
+    return Outage(SILENCE_S, "uploads wait", impact=Impact.UPLOADS) if len(left) < COPIES else NONE

@@ -2,6 +2,7 @@
 
 from holdfast.components.memcached.build import build, declare
 from holdfast.components.memcached.faults import faults
+from holdfast.components.memcached.notes import notes
 from holdfast.components.memcached.spec import MemcachedOptions, foresee
 from holdfast.components.memcached.watch import probes
 from holdfast.model.contract import Component, Drills, Rules
@@ -16,6 +17,6 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(foresee=foresee),
+    rules=Rules(foresee=foresee, notes=notes),
     drills=Drills(faults=faults),
 )

@@ -2,12 +2,12 @@
 
 from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults
+from holdfast.components.nginx.notes import notes
 from holdfast.components.nginx.own import examine, files
-from holdfast.components.nginx.spec import NginxOptions, check, foresee
+from holdfast.components.nginx.spec import NginxOptions, check, foresee, outage
 from holdfast.components.nginx.symptoms import SYMPTOMS
 from holdfast.components.nginx.watch import probes
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
-from holdfast.model.outage import while_one_is_left
 
 component = Component(
     name="nginx",
@@ -24,7 +24,8 @@ component = Component(
         not_in_lab=("acme", "acme_server", "announce", "certificate", "key", "interface"),
         check=check,
         foresee=foresee,
-        outage=while_one_is_left("no visitor gets in"),
+        notes=notes,
+        outage=outage,
         files=files,
         examine=examine,
     ),

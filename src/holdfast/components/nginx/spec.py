@@ -5,8 +5,13 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from holdfast.model.component import Context
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
 from holdfast.model.words import Domain, Network, UrlPath
+
+# Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
+BALANCER_S = 15.0
 
 
 class NginxOptions(EntryOptions):
@@ -60,6 +65,11 @@ class NginxOptions(EntryOptions):
         """The name that clients use; without one as for every edge."""
         return self.server_name if self.server_name != "_" else super().visited_as
 
+    @property
+    def balanced(self) -> bool:
+        """One does if the file trusts a proxy."""
+        return bool(self.trusted_proxies)
+
 
 def options_of(layer: Layer) -> NginxOptions:
     """Return the options of the layer that this engine serves."""
@@ -109,6 +119,18 @@ def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return (*_alone(layer), *_nobodys(spec, layer))
 
 
+def outage(context: Context, loss: Loss) -> Outage:
+    """Return what the death of members costs. The move of a floating address is counted where it is made."""
+    options = options_of(context.layer)
+    if not loss.left:
+        return Outage(LASTING, "no visitor gets in")
+    if options.vip or len(loss.left) == len(context.peers):
+        return NONE
+    if options.balanced:
+        return Outage(BALANCER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS)
+    return Outage(LASTING, "nothing leads its visitors to another server", impact=Impact.SOME_VISITORS)
+
+
 def _nobodys(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     name = options_of(layer).server_name
     if name == "_" or not spec.domains or name.lower() in spec.domains:
@@ -125,5 +147,5 @@ def _alone(layer: Layer) -> tuple[Finding, ...]:
     if options.vip or options.trusted_proxies:
         return ()
     what = "no floating address: clients of an edge host that dies are led to no other one"
-    remedy = "set vip to an unused address of the network; or have a load balancer or DNS spread the clients"
+    remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
     return (Finding(what, ", ".join(hosts), remedy),)

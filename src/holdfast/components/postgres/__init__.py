@@ -4,6 +4,7 @@ from holdfast.components.postgres.activity import activity
 from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
 from holdfast.components.postgres.names import own_names
+from holdfast.components.postgres.notes import notes
 from holdfast.components.postgres.operations import handover, restore, search
 from holdfast.components.postgres.spec import PostgresOptions, check, foresee, outage
 from holdfast.components.postgres.symptoms import SYMPTOMS
@@ -22,7 +23,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda context: (own_names(context).data,), replicated=True),
-    rules=Rules(check=check, foresee=foresee, outage=outage),
+    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
     leading=Leading(
         roles=("leader",),
         standby_roles=("sync standby",),

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from holdfast.components.postgres.parameters import amount, fault_of, text_of
 from holdfast.model.component import Context
-from holdfast.model.outage import LASTING, NONE, Loss, Outage
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Spec
 
@@ -179,20 +179,24 @@ def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return tuple(replace(each, what=f"{layer.name}: {each.what}") for each in found)
 
 
+def _outage(seconds: float, what: str, lost: str = "") -> Outage:
+    return Outage(seconds, what, lost, Impact.DATABASE)
+
+
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: Patroni's rules for who may lead, and what a commit waits for."""
     spec, options, dead = context.spec, options_of(context.layer), len(context.peers) - len(loss.left)
     if not loss.left:
-        return Outage(LASTING, "nothing can be read or saved")
+        return _outage(LASTING, "nothing can be read or saved")
     if "dcs" in loss.missing:
         # While every other member confirms it, the leader goes on without the dcs.
-        return Outage(LASTING, "nothing new is saved: too few are left to agree on a leader") if dead else NONE
+        return _outage(LASTING, "nothing new is saved: too few are left to agree on a leader") if dead else NONE
     if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
-        return Outage(LASTING, "nothing new is saved: the dead servers may hold the newest changes")
+        return _outage(LASTING, "nothing new is saved: the dead servers may hold the newest changes")
     if spec.promises.durability is Durability.PROTECTION and len(loss.left) <= options.sync_replicas:
-        return Outage(LASTING, "nothing new is saved: a commit waits for a replica")
+        return _outage(LASTING, "nothing new is saved: a commit waits for a replica")
     lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
-    return Outage(_failover_s(context.layer, len(context.peers)), "nothing new is saved", lost)
+    return _outage(_failover_s(context.layer, len(context.peers)), "nothing new is saved", lost)
 
 
 def _copies(hosts: tuple[str, ...]) -> tuple[Finding, ...]:

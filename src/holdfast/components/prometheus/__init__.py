@@ -3,6 +3,7 @@
 from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, data, declare
 from holdfast.components.prometheus.members import drain_host, look_after
+from holdfast.components.prometheus.notes import notes
 from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, foresee, place, servers
 from holdfast.components.prometheus.symptoms import SYMPTOMS
 from holdfast.components.prometheus.watch import probes
@@ -21,7 +22,9 @@ component = Component(
     build=build,
     probes=probes,
     drain_host=drain_host,
-    rules=Rules(check=check, foresee=foresee, files=files, examine=examine, not_in_lab=("alerts", "heartbeat")),
+    rules=Rules(
+        check=check, foresee=foresee, notes=notes, files=files, examine=examine, not_in_lab=("alerts", "heartbeat")
+    ),
     membership=Membership(data=data, archives=servers),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
     monitoring=Monitoring(look_after=look_after, alert_commands=alert_commands),

@@ -53,6 +53,11 @@ class MetricsOptions(MonitoringOptions):
         "(healthchecks.io, for instance).",
     )
 
+    @property
+    def alerts_somebody(self) -> bool:
+        """It does if the file names a receiver."""
+        return bool(self.alerts)
+
 
 def options_of(layer: Layer) -> MetricsOptions:
     """Return the options of a layer of metrics."""
@@ -113,7 +118,9 @@ def foresee(_spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     options = options_of(layer)
     if not options.alerts:
         where = f"layers.{layer.name}.alerts"
-        return (Finding("nobody is told when something is wrong", where, "alerts: [{mail: {…}}], or slack, teams"),)
+        return (
+            Finding("nobody is told when something is wrong", where, "add alerts: [{mail: {…}}], or slack, teams"),
+        )
     if not options.heartbeat:
         what = "when all servers that send alerts are dead, nobody is told"
         return (Finding(what, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info"),)

@@ -9,7 +9,7 @@ from holdfast.model.contract import BackupTasks, Component, Membership
 
 component = Component(
     name="restic",
-    purpose="copies uploaded files away",
+    purpose="stores backups of files, and of databases that make their own",
     beside="backup",
     vital=False,
     place=place,

@@ -2,6 +2,7 @@
 
 from holdfast.components.valkey.build import build, data, declare, handover, place
 from holdfast.components.valkey.faults import MILESTONES, faults
+from holdfast.components.valkey.notes import notes
 from holdfast.components.valkey.spec import ValkeyOptions, check, foresee, outage
 from holdfast.components.valkey.watch import irreplaceable, probes, violations, watches
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
@@ -19,7 +20,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data, replicated=True),
-    rules=Rules(check=check, foresee=foresee, outage=outage),
+    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
     leading=Leading(roles=("primary",), handover=handover, violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
 )

@@ -7,7 +7,7 @@ from pydantic import AfterValidator, Field, PlainValidator
 
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
-from holdfast.model.outage import LASTING, NONE, Loss, Outage
+from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
 from holdfast.model.words import WordError, size, size_form
 
@@ -126,19 +126,23 @@ def _lost_hosts(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return tuple(found)
 
 
+def _outage(seconds: float, what: str, lost: str = "") -> Outage:
+    return Outage(seconds, what, lost, Impact.CACHE)
+
+
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs, by the rules of sentinels."""
     spec, layer = context.spec, context.layer
     data = loss.left & set(layer.hosts)
     if not data:
-        return Outage(LASTING, "the cache is away", "all that it held")
+        return _outage(LASTING, "the cache is away", "all that it held")
     if len(data) == len(layer.hosts) == 1:
         return NONE
     if len(loss.left & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
-        return Outage(LASTING, "the cache takes nothing new: too few are left to agree", "what it noted last")
+        return _outage(LASTING, "the cache takes nothing new: too few are left to agree", "what it noted last")
     if len(data) <= min_replicas(layer):
-        return Outage(LASTING, "the cache takes nothing new: no replica is left", "what it noted last")
-    return Outage(FAILOVER_S, "the cache takes nothing new", "what it noted last")
+        return _outage(LASTING, "the cache takes nothing new: no replica is left", "what it noted last")
+    return _outage(FAILOVER_S, "the cache takes nothing new", "what it noted last")
 
 
 def _few_sentinels(sentinels: tuple[str, ...]) -> tuple[Finding, ...]:

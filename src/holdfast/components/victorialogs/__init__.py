@@ -1,6 +1,7 @@
 """VictoriaLogs: the log lines of all hosts, on two servers that each have everything."""
 
 from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare
+from holdfast.components.victorialogs.notes import notes
 from holdfast.components.victorialogs.search import log_search
 from holdfast.components.victorialogs.spec import LogsOptions, foresee, servers
 from holdfast.components.victorialogs.watch import probes
@@ -18,6 +19,6 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda _context: (DAYS, ARCHIVE), archives=servers),
-    rules=Rules(foresee=foresee),
+    rules=Rules(foresee=foresee, notes=notes),
     monitoring=Monitoring(log_search=log_search),
 )

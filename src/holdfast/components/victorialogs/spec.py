@@ -8,6 +8,10 @@ from holdfast.model.spec import Finding, Layer, Options, Spec
 from holdfast.model.storage import Days
 from holdfast.model.words import size, size_form
 
+LINE_BYTES = 50
+# A rule of thumb: even a quiet server writes a line a second.
+QUIET_LINES_A_DAY = 86_400
+
 Room = Annotated[str, PlainValidator(size("10gb", ("gb", "tb"))), size_form("gb", "tb")]
 
 
@@ -23,6 +27,16 @@ class LogsOptions(Options):
         default="10gb",
         description="The most that they take of each server's disk (some 50 bytes a line); then the oldest day goes.",
     )
+
+    @property
+    def room_gb(self) -> int:
+        """The room as a number."""
+        return int(self.room[:-2]) * (1000 if self.room.endswith("tb") else 1)
+
+    @property
+    def lines_a_day(self) -> int:
+        """How many lines a day fit, if all of them are to stay for `keep`."""
+        return self.room_gb * 10**9 // LINE_BYTES // int(self.keep[:-1])
 
     def hosts_with_files(self, spec: Spec, hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return the servers: each has files with finished hours."""
@@ -40,7 +54,19 @@ def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name the loss of all lines with one host."""
+    """Name lines that are lost early: with one host, or for lack of room."""
+    return (*_alone(spec, layer), *_cramped(spec, layer))
+
+
+def _cramped(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+    options = options_of(layer)
+    if not layer.hosts or options.lines_a_day >= QUIET_LINES_A_DAY * len(spec.hosts):
+        return ()
+    what = f"logs will be deleted before {options.keep}: {options.room} hold only {options.lines_a_day:,} lines a day"
+    return (Finding(what, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year"),)
+
+
+def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if len(servers(spec, layer)) != 1 or len(spec.hosts) == 1:
         return ()
     what = f"all log lines are lost with host {layer.hosts[0]}"

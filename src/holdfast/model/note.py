@@ -1,0 +1,23 @@
+"""Note: what only an engine can say about its layer in the design document."""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+
+class Topic(Enum):
+    """The chapter that a note belongs to."""
+
+    ARCHITECTURE = auto()
+    BACKUPS = auto()
+    SECURITY = auto()
+    MONITORING = auto()
+    RISKS = auto()
+    ASSUMPTIONS = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """A few whole sentences in plain text, true of this layer with its options."""
+
+    topic: Topic
+    text: str
