@@ -13,15 +13,14 @@ from typing import Any
 from typer.core import TyperArgument
 
 import house
+from holdfast.cli.records import move_of
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
 from holdfast.components import registry
 from holdfast.design.design import Design, foresee, make_design
-from holdfast.design.parse import parse
 from holdfast.design.planning import questions
-from holdfast.design.sizing.alternatives import NETWORK, alternatives, lab_hosts
-from holdfast.design.sizing.first_file import first_file
-from holdfast.design.sizing.reasons import reasons
-from holdfast.design.sizing.requirements import read_requirements
+from holdfast.design.planning.prices import read_prices
+from holdfast.design.planning.propose import assess, propose, spec_of
+from holdfast.design.planning.questions import read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.model.component import Declaration
@@ -29,7 +28,8 @@ from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.views.description import description
+from holdfast.views.description.markdown import description
+from holdfast.views.description.subject import Subject
 from test_contract import home
 
 FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"
@@ -172,11 +172,12 @@ def answers_page() -> str:
 
 def plan_page(answers: Path) -> str:
     """Return the plan that follows from a file with answers."""
-    wanted = read_requirements(answers.read_text(), answers.name)
-    plans = alternatives(wanted)
-    text = first_file(answers.stem, lab_hosts(plans[0].servers), f"{NETWORK}.100", wanted)
-    spec = parse(text, "cluster.yaml", lambda *_: "0" * 64)
-    return description(make_design(spec), foresee(spec), reasons=tuple(reasons(wanted, plans)))
+    given, prices = read_answers(answers.read_text(), answers.name), read_prices()
+    design = make_design(spec_of(propose(given, prices, answers.stem)[1]))
+    moves = {"app": move_of("app", (), given)}
+    text = description(Subject(design, foresee(design.spec), assess(given, prices, design), moves=moves), "DAY")
+    # Date, digest and version would make the page stale with every commit.
+    return re.sub("(?m)^DAY .*", FRESH, text)
 
 
 def components_page() -> str:

@@ -1,18 +1,115 @@
-"""A cluster in writing: what is in it, and that nothing of the cluster file can do harm there."""
+"""The design document: its claims against the failure model, sentences that once were false, and its evidence."""
 
 import re
+from dataclasses import replace
+from functools import cache
+from math import inf
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+import proofs
 from clikit import Desk, a_shop
-from holdfast.design.failures import single_failures
+from holdfast.cli.records import move_of
+from holdfast.design.design import foresee
+from holdfast.design.failures import cost_of, double_failures, single_failures
+from holdfast.design.planning.prices import read_prices
+from holdfast.design.planning.propose import assess
+from holdfast.design.planning.questions import read_answers
+from holdfast.drills.record_json import as_json
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
-from holdfast.views.description import Last, description, page
+from holdfast.runner.runs import RESULTS, Past, recorded
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
+from holdfast.views.description.markdown import description
+from holdfast.views.description.overview import overview_svg
+from holdfast.views.description.page import page
+from holdfast.views.description.subject import Record, Subject
+from holdfast.views.topology import spread_words
 from test_failures import design
 
-DESIGN = design()
+pytestmark = pytest.mark.slow
+
+THREE = "a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3"
+FIVE = f"{THREE}, d: 10.5.0.4, e: 10.5.0.5"
+ZONED = "a: {address: 10.5.0.1, zone: dc1}, b: {address: 10.5.0.2, zone: dc1}, c: 10.5.0.3"
+S3 = "to: [{hosts: [c]}, {s3: {endpoint: s3.example.org, bucket: far, access_key: K, secret_key: s3.key}}]"
+APP = "source: shop, command: shop"
+WITH_FILES = f"{APP}, files: [uploads]"
+
+
+def file_of(hosts: str = THREE, more: str = "", **layers: str | None) -> str:
+    """A cluster file; a layer that is None is left out."""
+    every = {"edge": "vip: 10.5.0.100", "app": APP, "database": "", "backup": ""} | layers
+    lines = "".join(f"  {name}: {{{options}}}\n" for name, options in every.items() if options is not None)
+    return f"name: shop\nhosts: {{{hosts}}}\nlayers:\n{lines}{more}\n"
+
+
+FILES = {
+    "usual": file_of(logs="", metrics=""),
+    "early": file_of(database="early_failover: true", cache=""),
+    "offsite": file_of(backup=S3),
+    "no backups": file_of(backup=None),
+    "no database": file_of(database=None, backup=None),
+    "one server": file_of("a: 10.5.0.1", edge=""),
+    "one database": file_of(database="hosts: [c]"),
+    "five": file_of(FIVE, database="sync_replicas: 2"),
+    "tiers": file_of(FIVE, database="hosts: [a, b, c]", app=f"{APP}, hosts: [d, e]"),
+    "zoned": file_of(ZONED),
+    "lossy": file_of(more="promises: {durability: performance, rpo: 5s}"),
+    "no address": file_of(edge=""),
+    "balancer": file_of(edge="trusted_proxies: [10.5.0.9]", database="early_failover: true"),
+    "galera": file_of(database="engine: galera", app=WITH_FILES, uploads="kind: files", backup=S3),
+    "arbitrator": file_of(database="engine: galera, arbitrator: c"),
+    "local files": file_of(app=WITH_FILES),
+    "long logs": file_of(logs="keep: 3650d"),
+    "sites": file_of(
+        THREE + ", z: {address: 10.6.0.1, site: south}", "sites: {north: {}, south: {standby: true}}", backup=None
+    ),
+}
+
+
+@cache
+def subject(name: str, answers: str = "") -> Subject:
+    made = design(FILES[name])
+    given = read_answers(answers, "answers.yaml") if answers else None
+    proposal = assess(given, read_prices(), made) if given else None
+    return Subject(made, foresee(made.spec), proposal, moves={"app": move_of("app", (), given)})
+
+
+def document(name: str, answers: str = "", *records: Record) -> str:
+    """The text with single spaces, and each paragraph and table row on one line."""
+    text = description(replace(subject(name, answers), records=records), "2026-12-25")
+    return re.sub(" +", " ", re.sub(r"(?<!\n)\n(?![\n|-])", " ", text))
+
+
+def rows(text: str, first: str) -> list[list[str]]:
+    """The cells of all table rows whose first cell fits a pattern."""
+    every = ([cell.strip() for cell in line[1:-1].split("|")] for line in text.splitlines() if line.startswith("|"))
+    return [cells for cells in every if re.fullmatch(first, cells[0])]
+
+
+def row(text: str, first: str) -> list[str]:
+    (found,) = rows(text, first)
+    return found[1:]
+
+
+def claimed_s(words: str) -> float:
+    return inf if "until" in words else max(map(float, re.findall(r"(\d+) s\b", words)), default=0.0)
+
+
+def modelled(name: str, pattern: str) -> dict[str, float]:
+    """By failure, how long visitors notice it according to the JSON of `check --failures`."""
+    made = subject(name).main
+    failures = (each for kind in (single_failures, double_failures) for each in kind(made))
+    costs = (cost_of(made, each).as_json() for each in failures if re.fullmatch(pattern, each.name))
+    return {
+        cost["failure"]: max(
+            (it["seconds"] or inf for it in cost["outages"].values() if it["impact"] != "nobody"), default=0
+        )
+        for cost in costs
+    }
 
 
 @pytest.fixture
@@ -21,57 +118,255 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return Desk(tmp_path, monkeypatch, capsys)
 
 
-def section(text: str, title: str) -> str:
-    return text.partition(f"## {title}\n")[2].partition("\n## ")[0]
+# Every design against the failure model
 
 
-def test_it_says_what_happens_when_each_server_dies() -> None:
-    dies = section(description(DESIGN, ()), "When a server dies")
-    assert re.findall(r"^\| ([abc]) ", dies, re.MULTILINE) == ["a", "b", "c"]
-    assert "nothing new is saved, for 3 s" in dies
+@pytest.mark.parametrize("name", FILES)
+def test_the_first_pages_say_what_the_model_says_of_one_server(name: str) -> None:
+    text, model = document(name), modelled(name, "[a-e]")
+    assert ("take over automatically" in text) is (inf not in model.values())
+    assert ("single point of failure" in text) is (inf in model.values())
+    told = []
+    for event, noticed, _, recovery in rows(text, "Any one server fails|Server .* fails"):
+        hosts = re.findall(r"\b[a-e]\b", event) or list(model)
+        assert claimed_s(noticed) == max(model[host] for host in hosts)
+        assert {model[host] < inf for host in hosts} == {recovery == "Automatic"}
+        told += hosts
+    assert sorted(told) == sorted(model)
 
 
-def test_every_part_and_every_failure_is_in_it() -> None:
-    text = description(DESIGN, ())
-    parts = section(text, "What runs where")
-    for name, component in DESIGN.components.items():
-        assert f"| {name} " in parts
-        assert component.purpose
-        assert component.purpose in parts
-    assert all(each.name in text for each in single_failures(DESIGN))
+@pytest.mark.parametrize("name", FILES)
+def test_the_first_pages_say_what_the_model_says_of_two_servers(name: str) -> None:
+    model, told = modelled(name, "[a-e] and [a-e]"), 0
+    for event, noticed, _, recovery in rows(document(name), ".*wo servers fail at once.*"):
+        meant = [each for each in model.values() if (each < inf) is (recovery == "Automatic")]
+        assert event.startswith("Any") if len(meant) == len(model) else f"{len(meant)} of the {len(model)}" in event
+        assert claimed_s(noticed) == max(meant)
+        told += len(meant)
+    assert told == len(model)
 
 
-def test_what_a_cluster_has_not_is_named_with_its_risk_or_not_at_all() -> None:
-    text = description(DESIGN, ())
-    assert "None. A table that somebody drops is gone" in section(text, "Backups")
-    assert "holdfast logs" not in text
-    assert "holdfast restore" not in text
+@pytest.mark.parametrize("name", FILES)
+def test_the_chapter_has_every_single_failure_with_its_time(name: str) -> None:
+    chapter = document(name).partition(". Failures\n")[2].partition("\n## ")[0]
+    told = {failure: claimed_s(cells[1]) for cells in rows(chapter, ".*") for failure in cells[0].split(", ")}
+    assert modelled(name, "(?!.* and ).*").items() <= told.items()
 
 
-def test_what_was_measured_last_stands_beside_what_is_foreseen() -> None:
-    text = description(DESIGN, (), [Last("2026-12-24", "cut the power of b", "2.0 s")])
-    assert "| 2026-12-24 | cut the power of b | 2.0 s  |" in section(text, "What was measured")
+@pytest.mark.parametrize("name", FILES)
+def test_the_picture_has_few_boxes_and_shows_a_missing_backup(name: str) -> None:
+    boxes = re.findall('class="(there|missing)"', overview_svg(subject(name)))
+    assert 4 <= len(boxes) <= 8
+    assert ("missing" in boxes) is ("s3:" not in FILES[name])
+
+
+@pytest.mark.parametrize(
+    ("name", "lost"),
+    [
+        ("usual", "None"),
+        ("galera", "None"),
+        ("lossy", "Possibly the last commits"),
+        ("local files", "Possibly files in no backup yet"),
+        ("one database", "None, if the disks survive"),
+    ],
+)
+def test_what_a_dead_server_loses(name: str, lost: str) -> None:
+    assert row(document(name), "Any one server fails|Server c fails")[1] == lost
+
+
+# Sentences that newcomers found to be false
+
+
+def test_a_cluster_for_other_software_does_not_fit() -> None:
+    for database in ("mysql", "oracle"):
+        text = document("usual", f"database: {database}")
+        assert "This design does not fit" in text
+        assert "meets every goal" not in text
+
+
+@pytest.mark.parametrize("name", ["usual", "galera", "local files", "no backups"])
+def test_uploads_are_called_saved_only_if_the_backup_lists_them(name: str) -> None:
+    made = subject(name).design
+    lists = [
+        str(part)
+        for member in made.of("restic")
+        for part in made.parts[member]
+        if getattr(part, "path", "").endswith("files.json")
+    ]
+    assert ("are backed up every hour" in document(name)) is any("uploads" in each for each in lists)
+    assert "copies uploaded files" not in document(name)
+
+
+def test_uploads_without_a_folder_miss_the_goal_for_loss() -> None:
+    assert row(document("usual", "uploads: 15 GB"), "Data lost when.*")[1:] == ["that server's uploads", "NO"]
+
+
+def test_only_a_backup_outside_brings_all_servers_back() -> None:
+    assert rows(document("usual"), "All servers are lost") == []
+    assert row(document("usual"), "A fire.*")[1] == "Everything on the servers"
+    assert "holdfast replace a b c" in row(document("offsite"), "All servers are lost")[0]
+    assert row(document("galera"), "A fire.*")[1] == "The database's last minute and the last hour of uploads"
+    assert "does not fetch its data by itself" in document("galera")
+
+
+@pytest.mark.parametrize(("name", "seconds"), [("usual", 26), ("galera", 8)])
+def test_reads_fail_with_the_leader(name: str, seconds: int) -> None:
+    text = document(name)
+    assert f"Requests that use the database fail for up to {seconds} s" in row(text, "Any one server fails")[0]
+    assert "Requests that use the database fail until" in row(text, "Any two servers.*")[0]
+
+
+def test_a_minute_a_year_is_not_met_in_one_place() -> None:
+    assert row(document("early", "downtime: 1 minute"), "Downtime in a year")[-1] == "NO"
+
+
+def test_early_failover_is_called_young() -> None:
+    assert "relies on early failover, a young part" in document("early")
+    assert "relies on early failover" not in document("usual")
+
+
+def test_the_sizes_are_for_the_servers_of_the_file() -> None:
+    assert sum(map(int, re.findall(r"\*\*(\d+) [\w ]*servers? with", document("five", "servers: 30")))) == 5
+
+
+def test_without_a_floating_address_the_others_do_not_simply_go_on() -> None:
+    assert "some visitors cannot reach the service until" in document("no address")
+    assert "automatically within 15 s" in document("balancer")
+    assert "load balancer" in overview_svg(subject("balancer"))
+
+
+def test_ten_years_of_logs_are_not_promised_without_room() -> None:
+    assert "for 3650 days, or until they fill 10 GB" in document("long logs")
+    assert "Logs will be deleted before 3650d" in document("long logs")
+    assert "Logs will be deleted" not in document("usual")
+
+
+def test_a_zone_is_not_a_server() -> None:
+    text = document("zoned")
+    assert row(text, "Any one server fails")[-1] == "Automatic"
+    assert claimed_s(row(text, "All of zone dc1 fails")[0]) == inf
+    assert "c and zone dc1" not in text
+
+
+def test_servers_are_not_said_to_stand_apart_unless_the_file_does() -> None:
+    assert [spread_words(subject(name).design) for name in ("usual", "zoned")] == ["3 hosts", "3 hosts in 2 zones"]
+    assert "Are the servers independent?" in document("usual")
+
+
+@pytest.mark.parametrize("business", ["records", "service"])
+def test_only_a_shop_has_orders_and_no_word_is_doubled(business: str) -> None:
+    assert not re.search(r"\borders\b|\b([a-z]+) \1\b", document("usual", f"business: {business}"))
+
+
+def test_what_a_cluster_lacks_is_not_recommended() -> None:
+    assert not re.search("holdfast (logs|restore|backup|site)", document("no backups"))
+
+
+def test_an_arbitrator_is_no_copy() -> None:
+    assert "2 live copies" in overview_svg(subject("arbitrator"))
+
+
+def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
+    _, lost, recovery = row(document("sites"), "Site north is cut off.*")
+    assert ("last seconds" in lost, "Somebody decides" in recovery) == (True, True)
+
+
+# Evidence
+
+
+def ran(command: str, figures: Any, day: int = 20, lab: bool = False, result: str = "done") -> Record:
+    begun, ended = (f"2026-12-{day}T10:00:{second}+00:00" for second in ("00", "42"))
+    verb, digest = command.partition(" ")[0], subject("usual").design.digest
+    return Record(Past("", begun, verb, digest, result, command=command, ended=ended, lab=lab), figures)
+
+
+def served(per_s: float) -> Any:
+    return {"application": "app", "capacity": [{"without": "", "per_s": per_s, "limit": {"what": "a disk"}}]}
+
+
+def test_what_was_never_tried_says_so() -> None:
+    found = rows(document("usual"), "Server failure|Other drills|Load|Restore|Security audit")
+    assert [cells[2].startswith("Never tried") for cells in found] == [True] * 5
+
+
+def test_a_broken_drill_is_on_the_first_pages() -> None:
+    text = document("usual", "", ran("prove", as_json(proofs.proof()), lab=True))
+    assert "FAILED on 2026-12-20 in a lab: other drills" in text.partition("## 1.")[0]
+
+
+def test_a_lab_neither_proves_the_load_nor_hides_real_servers() -> None:
+    answers, lab = "traffic: 100 requests a second", ran("load", served(9000), 21, lab=True)
+    assert row(document("usual", answers, lab), "Load")[2:] == ["", "on 2026-12-21 in a lab"]
+    text = document("usual", answers, ran("load", served(50)), lab)
+    assert row(text, "Load")[2:] == ["FAILED", "on 2026-12-20 on the real servers"]
+    assert "These tests have failed: load." in text
+
+
+def test_the_latest_restore_counts_and_another_design_is_marked() -> None:
+    good, bad = ran("backup prove", {}), ran("restore --latest", {}, 21, result="failed: no")
+    assert row(document("usual", "", good), "Restore")[1:3] == ["holdfast backup prove took 42 s", "passed"]
+    assert row(document("usual", "", good, bad), "Restore")[2] == "FAILED"
+    assert row(document("early", "", good), "Restore")[3].endswith("before the latest change")
+
+
+@pytest.mark.parametrize(
+    ("severity", "unknown", "result"), [("low", [], "passed"), ("low", [{}], "inconclusive"), ("high", [], "FAILED")]
+)
+def test_an_audit_passes_only_if_it_saw_everything(severity: str, unknown: Any, result: str) -> None:
+    audit = ran("audit", {"findings": [{"severity": severity}], "unknown": unknown})
+    assert row(document("usual", "", audit), "Security audit")[2] == result
+
+
+# The move
+
+
+def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None:
+    text = document("galera", "{software: wordpress, data: 1 GB, uploads: 15 GB}")
+    assert "`mysqldump " in text
+    assert "for about 95 minutes (a rough estimate" in text
+    assert "shrinks to about 20 minutes" in text
+    assert "more than a night" in document("usual", "data: 600 GB")
+    assert "nothing to import" in document("no database")
+
+
+def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk) -> None:
+    def plan_after(size_bytes: int, took_s: float) -> str:
+        with recorded(desk.folder / "cluster.yaml", "import", "0" * 64) as run:
+            run.write(RESULTS["import"], {"application": "app", "dump": {"size_bytes": size_bytes, "took_s": took_s}})
+        return desk.holdfast("import", "--plan")[1]
+
+    desk.down |= set("abc")
+    (desk.folder / "answers.yaml").write_text("data: 10 GB")
+    assert "65 minutes (a rough estimate" in plan_after(1000, 1)
+    assert "30 minutes (based on the rehearsal)" in plan_after(2 * 10**9, 600)
+    key = desk.folder / FOLDER / LAB_KEY_FILE
+    key.parent.mkdir()
+    key.touch()
+    assert "30 minutes" in plan_after(2 * 10**9, 6000)
+
+
+# Files
 
 
 def test_words_of_the_cluster_file_stay_words() -> None:
-    text = description(DESIGN, [Finding("<script>alert(1)</script> [a](javascript:b)", "x", "y")])
-    made = page("shop", text, "<svg></svg>")
+    hostile = replace(subject("usual"), findings=(Finding("<script>alert(1)</script> [a](javascript:b)", "x", "y"),))
+    made = page("shop", description(hostile, "2026-12-25"), "<svg></svg>")
     assert "<script" not in made
     assert "javascript:b" in made
     assert 'href="javascript' not in made
 
 
 def test_a_page_fetches_nothing_and_has_the_picture_in_it(desk: Desk) -> None:
-    assert desk.holdfast("describe", "plan.html")[0] == Exit.OK
-    made = (desk.folder / "plan.html").read_text()
+    assert desk.holdfast("describe", "our plan.html")[0] == Exit.OK
+    made = (desk.folder / "our plan.html").read_text()
     assert "<svg" in made
     assert not re.findall(r'(?:src|href)="(?!data:|#)', made)
 
 
-def test_a_text_has_its_picture_beside_it(desk: Desk) -> None:
+def test_a_text_has_its_picture_beside_it_and_finds_the_answers(desk: Desk) -> None:
     assert desk.holdfast("describe", "plan.md")[0] == Exit.OK
     assert "](plan.svg)" in (desk.folder / "plan.md").read_text()
     assert (desk.folder / "plan.svg").exists()
-    code, printed, _ = desk.holdfast("describe")
-    assert (code, printed.startswith("# shop: how it works")) == (Exit.OK, True)
+    (desk.folder / "answers.yaml").write_text("budget: 999 EUR")
+    assert "up to 999 EUR" in desk.holdfast("describe")[1]
     assert desk.holdfast("describe", "plan.pdf")[0] == Exit.USAGE

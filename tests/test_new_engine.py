@@ -26,7 +26,8 @@ from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.watch import Output, Reading, State
 from holdfast.runner.operation import back_up
-from holdfast.views.description import description
+from holdfast.views.description.markdown import description
+from holdfast.views.description.subject import Subject
 from holdfast.wire.base import RefusedError, Wire, WireError
 from holdfast.wire.sql import Rows, SqlSession
 from quill import DIALECT, DUMPS, component, read_role
@@ -82,7 +83,7 @@ def test_the_application_finds_it_by_the_words_of_the_engine() -> None:
 
 def test_it_is_probed_judged_and_described() -> None:
     assert status().health == HEALTHY
-    assert "the database, in ink" in description(DESIGN, foresee(SPEC, KNOWN))
+    assert "the database, in ink" in description(Subject(DESIGN, foresee(SPEC, KNOWN)), "2026-12-25")
     assert all(cost_of(DESIGN, failure) for failure in single_failures(DESIGN))
 
 

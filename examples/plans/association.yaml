@@ -1,8 +1,8 @@
 # An association: news, members, and one day in the year when all want tickets.
 business: association
-visits: 800
+traffic: 800 visits a day
 peak: 20
-data_gb: 5
-growth_gb: 1
+data: 5 GB
+data_growth: 1 GB a year
 outage: 24h
 loss: seconds

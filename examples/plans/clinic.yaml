@@ -1,8 +1,8 @@
 # The records of a clinic: nothing may get lost, and nobody may wait for long.
 business: records
-visits: 300
+traffic: 300 visits a day
 peak: 1.5
-data_gb: 500
-growth_gb: 150
-outage: 5m
+data: 500 GB
+data_growth: 150 GB a year
+outage: 5 minutes
 loss: never

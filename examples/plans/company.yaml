@@ -1,7 +1,7 @@
 # The web site of a company, and its intranet.
 business: site
-visits: 2000
+traffic: 2000 visits a day
 peak: 5
-data_gb: 20
-growth_gb: 5
+data: 20 GB
+data_growth: 5 GB a year
 outage: 8h

@@ -1,9 +1,9 @@
 # Software that 3,000 customers work with all day, in the same hours.
 business: service
-visits: 3000
+traffic: 3000 visits a day
 peak: 1.5
-data_gb: 200
-growth_gb: 100
-outage: 20m
+data: 200 GB
+data_growth: 100 GB a year
+outage: 20 minutes
 servers: 5
 page_ms: 50

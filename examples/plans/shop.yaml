@@ -1,8 +1,8 @@
 # An online shop. Two people look after it.
 business: shop
-visits: 40000
+traffic: 40000 visits a day
 peak: 3
-data_gb: 60
-growth_gb: 20
-outage: 30m
+data: 60 GB
+data_growth: 20 GB a year
+outage: 30 minutes
 servers: 4

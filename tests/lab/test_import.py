@@ -1,5 +1,7 @@
 """An old site moves in: the shop's own database as a dump, into the running shop."""
 
+import json
+
 import pytest
 
 from lab.cluster import LabCluster
@@ -30,5 +32,7 @@ def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster) -> None:
     cluster.holdfast("import", str(dump), "-y", "--replace")
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5000"
     assert ask(cluster, "SELECT tableowner FROM pg_tables WHERE tablename = 'old_notes'") == "app"
+    timed = json.loads(max(cluster.folder.glob(".holdfast/runs/*/import.json")).read_text())["dump"]
+    assert (timed["size_bytes"], timed["took_s"] > 0) == (dump.stat().st_size, True)
     ask(cluster, "DROP TABLE old_notes")
     cluster.healthy()

@@ -23,12 +23,12 @@ from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import connect_all
-from holdfast.runner.runs import past_runs, read_json, recorded
+from holdfast.runner.runs import RESULTS, past_runs, read_json, recorded
 from holdfast.runner.site import UnreachableError
 from holdfast.views.audit import audit_lines, audit_markdown
 from holdfast.views.audit_page import audit_page
 
-RESULT = "audit.json"
+RESULT = RESULTS["audit"]
 
 
 def audit(

@@ -27,7 +27,7 @@ from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, other_seed
 from holdfast.model.errors import Exit, UsageError
-from holdfast.runner.runs import Run
+from holdfast.runner.runs import RESULTS, Run
 from holdfast.runner.site import RunError
 from holdfast.views.report import html, junit, markdown, summary
 from holdfast.views.svg import topology_svg
@@ -187,7 +187,7 @@ LIMITS = (
 
 
 def _write_proof(folder: Run, proof: Proof) -> None:
-    folder.write("proof.json", as_json(proof))
+    folder.write(RESULTS["prove"], as_json(proof))
     for name, text in (("report.md", markdown(proof)), ("report.html", html(proof)), ("junit.xml", junit(proof))):
         (folder.folder / name).write_text(text)
 

@@ -21,7 +21,9 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.progress import Progress
+from holdfast.cli.records import move_of, records
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.design.planning.kept import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
@@ -30,9 +32,11 @@ from holdfast.moving.uploads import Place, Size, look, packed, places_of, send, 
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.runs import recorded
+from holdfast.runner.runs import RESULTS, recorded
 from holdfast.runner.site import RunError
+from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
+from holdfast.views.report.markdown import folded
 from holdfast.views.words import counted, listed
 from holdfast.wire.base import WireError
 from holdfast.wire.sql import BulkSession
@@ -46,11 +50,12 @@ ALL_OR_NOTHING = (
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """A dump that moves in, and where to."""
+    """A dump that moves in, and where to. ``read_s``: how long it took to check it."""
 
     dump: Path
     contents: Contents
     database: Database
+    read_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,11 +69,13 @@ class Files:
 
 @dataclass(slots=True)
 class Arrived:
-    """What is there afterwards. ``refused``: what the database would not take."""
+    """What is there afterwards, and how long each part took. ``refused``: what the database would not take."""
 
     rows: Mapping[str, int | None] = field(default_factory=dict)
     refused: tuple[str, ...] = ()
     files: dict[str, Size] = field(default_factory=dict)
+    dump_s: float = 0.0
+    files_s: float = 0.0
 
 
 def import_(
@@ -85,6 +92,9 @@ def import_(
     replace: Annotated[
         bool, typer.Option("--replace", help="Put it into the place of what is there, which is lost.")
     ] = False,
+    plan: Annotated[
+        bool, typer.Option("--plan", help="Only print the plan of the move: steps, expected outage, the way back.")
+    ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
@@ -92,29 +102,39 @@ def import_(
 
     Reads the whole dump first, says what is in it, and asks. Afterwards it counts what has arrived.
     """
-    if not dump and not files:
-        raise UsageError("what moves in? holdfast import DUMP, or holdfast import --files FOLDER")
+    if not (dump or files or plan):
+        raise UsageError("what moves in? Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
     design = open_design(file)
-    layer, cluster = application(file, design.spec, app), cluster_of(file, design)
+    layer = application(file, design.spec, app)
     # First what costs no time to find out.
     database, places = dump and database_of(design, layer), places_of(design, layer, into) if files else ()
     data = _read(dump, database) if dump and database else None
     found = Files(files, size_of(files, places[0].folder), places) if files else None
     if found:
         say(f"{found.path}: {counted(found.size.files, 'file')}")
+    sizes = (data.dump.stat().st_size if data else 0, found.size.size_bytes if found else 0)
+    if plan:
+        answers = load_answers(file) if len(design.spec.of_kind("app")) == 1 else None
+        typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
+        return
+    cluster = cluster_of(file, design)
     asyncio.run(_look(cluster, data, found, replace))
     confirm(f"Bring this to {layer} of cluster {design.spec.name}?", yes)
-    with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest):
+    with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
         arrived = asyncio.run(_bring(cluster, data, found, replace))
         _tell(data, found, arrived)
+        parts = zip(("dump", "files"), sizes, (arrived.dump_s, arrived.files_s), strict=True)
+        timed = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
+        run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timed})
 
 
 def _read(dump: Path, database: Database) -> Data:
+    begun_s = time.monotonic()
     with _pace("reading the dump", dump.stat().st_size) as heard:
         contents = contents_of(Source(dump, heard), database)
     for line in contents_words(dump.name, contents):
         say(line)
-    return Data(dump, contents, database)
+    return Data(dump, contents, database, time.monotonic() - begun_s)
 
 
 @contextmanager
@@ -168,16 +188,20 @@ async def _bring(cluster: Cluster, data: Data | None, files: Files | None, repla
     arrived = Arrived()
     async with cluster.undisturbed(COMMAND) as fleet:
         if data:
+            begun_s = time.monotonic()
             arrived.refused = await _load(cluster, fleet, data, replace)
             say("counting the rows")
             async with _session(cluster, fleet, data.database) as session:
                 arrived.rows = await counts(session, data.database, data.contents)
+            arrived.dump_s = data.read_s + time.monotonic() - begun_s
         if files:
+            begun_s = time.monotonic()
             for place in await look(fleet, files.places):
                 host = place.member.host
                 with _pace(f"files to {host}", files.size.size_bytes) as heard:
                     archive = packed(files.path, place.folder, heard)
                     arrived.files[host] = await send(fleet.wires[host], place, archive)
+            arrived.files_s = time.monotonic() - begun_s
     return arrived
 
 

@@ -28,13 +28,12 @@ from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError
 from holdfast.model.errors import UsageError
+from holdfast.runner.runs import RESULTS
 from holdfast.runner.site import RunError
 from holdfast.views.capacity import capacity_lines
 
 # Visitors share so many connections, and keep them: else a short delay brings a storm of new ones, which is a delay.
 CONNECTIONS = 64
-# What the run of a test keeps.
-RESULT = "capacity.json"
 
 
 def load(
@@ -83,7 +82,7 @@ def load(
             "within_s": within_s,
             "capacity": [plain(each) for each in found],
         }
-        run.write(RESULT, data)
+        run.write(RESULTS["load"], data)
     emit(output, data, capacity_lines(found, what, within_s))
     if environment.hypervisor:
         say("These machines share the processors of this computer, with the visitors. Servers of their own do more.")

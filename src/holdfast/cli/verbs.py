@@ -60,8 +60,8 @@ VERBS = {
     ),
     "describe": Verb(
         FIRST,
-        "How the cluster works and what each failure costs, in writing.",
-        ("holdfast describe cluster.html", "holdfast describe --answers shop.yaml | less"),
+        "Write the design document: goals, costs, failures, test results.",
+        ("holdfast describe cluster.html", "holdfast describe | less"),
     ),
     "render": Verb(
         FIRST,
@@ -212,6 +212,7 @@ VERBS = {
         CHANGE,
         "Bring the database and the uploads of an old site.",
         (
+            "holdfast import --plan",
             "holdfast import old.sql.gz",
             "holdfast import --files wp-content/uploads",
             "holdfast import old.sql.gz --files uploads.zip --into uploads --app blog --replace",

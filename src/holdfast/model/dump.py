@@ -81,6 +81,7 @@ class Dumps:
     """How dumps come into a database of an engine. All that is asked is asked as the application that owns it.
 
     - ``known``: whether a dump is one of its own, by its first bytes; ``takes``: what that is, in words.
+    - ``export``: the command that prints one on the old server.
     - ``read``: what is in a whole dump. Raises DumpError.
     - ``present``: the tables that are there now.
     - ``load(dump, database, replace)``: loads it where nobody sees it, and returns the talk that puts it in place: a
@@ -92,6 +93,7 @@ class Dumps:
 
     known: Callable[[bytes], bool]
     takes: str
+    export: str
     read: Callable[[Iterable[bytes]], Contents]
     present: Callable[[str], Talk[tuple[str, ...]]]
     load: Callable[[Iterable[bytes], str, bool], Talk[Talk[tuple[str, ...]]]]

@@ -14,10 +14,18 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.model.event import Event
-from holdfast.runner.vault import FOLDER, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 
 # What the history lists of a run, and what else every run has; drills add reports.
 SUMMARY_FILES, DETAIL_FILES = ("run.json", "result.json"), ("plan.json", "journal.jsonl")
+# Where a verb keeps what it has measured.
+RESULTS = {
+    "audit": "audit.json",
+    "drill": "proof.json",
+    "import": "import.json",
+    "load": "capacity.json",
+    "prove": "proof.json",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +33,7 @@ class Past:
     """One run as it is kept: when, what, of which design, how it ended ("" while it runs or when it was cut off).
 
     ``id``: its short name, the same on every computer. ``by``: the operator. ``command``: the verb with its words.
+    ``lab``: whether the hosts were lab machines; None for a run of a version that did not record it.
     """
 
     folder: str
@@ -35,6 +44,8 @@ class Past:
     id: str = ""
     by: str = ""
     command: str = ""
+    ended: str = ""
+    lab: bool | None = None
 
 
 def operator() -> str:
@@ -50,7 +61,8 @@ class Run:
         base = f"{begun:%Y%m%dT%H%M%S.%f}"[:-3] + f"Z-{verb}-{digest[:12]}"
         self.folder = runs_folder(cluster_file) / base
         private_folder(self.folder)
-        what = {"verb": verb, "command": command, "digest": digest}
+        lab = (cluster_file.resolve().parent / FOLDER / LAB_KEY_FILE).exists()
+        what = {"verb": verb, "command": command, "digest": digest, "lab": lab}
         self.write("run.json", {"begun": begun.isoformat(timespec="milliseconds"), "by": operator()} | what)
 
     def note(self, event: Event) -> None:
@@ -99,7 +111,8 @@ def _past_runs(folder: Path) -> Iterator[Past]:
         if data:
             short = sha256(each.name.encode()).hexdigest()[:6]
             told = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
-            yield Past(str(each), result=end.get("result", ""), id=short, **told)
+            told |= {name: end.get(name, "") for name in ("result", "ended")}
+            yield Past(str(each), id=short, lab=data.get("lab"), **told)
 
 
 def read_json(path: Path) -> dict[str, Any]:

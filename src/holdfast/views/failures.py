@@ -12,11 +12,11 @@ NAMES = 8
 IMPACTS = {
     Impact.CACHE: "requests that depend on the cache fail",
     Impact.UPLOADS: "uploaded files are unavailable",
-    Impact.SOME_VISITORS: "some visitors cannot reach the site",
+    Impact.SOME_VISITORS: "some visitors cannot reach the service",
     Impact.DATABASE: "requests that use the database fail",
-    Impact.EVERYBODY: "the site is unreachable",
+    Impact.EVERYBODY: "the service is unreachable",
 }
-READS = "While the database saves nothing, reads fail too, unless the application sends them to DATABASE_REPLICA_URL."
+READS = "While the database has no leader, reads fail too. Only those sent to DATABASE_REPLICA_URL may still succeed."
 
 
 def failure_lines(singles: Iterable[Cost], doubles: Iterable[Cost], remedy: str) -> Page:
@@ -76,9 +76,10 @@ def outage_words(outage: Outage) -> str:
 
 
 def noticed_words(cost: Cost) -> str:
-    """Return what visitors notice of a failure, the longest first."""
+    """Return what visitors notice of a failure, the longest first; beside a lasting outage, seconds do not count."""
     found = (
         f"{IMPACTS[impact]} {'until the failure is repaired' if seconds == LASTING else f'for up to {seconds:g} s'}"
         for impact, seconds in reversed(tuple(cost.noticed.items()))
+        if seconds == LASTING or cost.noticed_s < LASTING
     )
     return "; ".join(found) or "visitors notice nothing"

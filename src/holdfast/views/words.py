@@ -35,6 +35,11 @@ def listed(names: Sequence[str], limit: int = 6) -> str:
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"
 
 
+def joined(names: Sequence[str], word: str = "and") -> str:
+    """Return names as a sentence has them: ``a, b and c``."""
+    return f" {word} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+
+
 def unique(things: Iterable[T]) -> tuple[T, ...]:
     """Return things in their order, each once."""
     return tuple(dict.fromkeys(things))

@@ -6,7 +6,7 @@ from holdfast.model.contract import Component, Monitoring
 
 component = Component(
     name="dashboard",
-    purpose="one page that shows how everything is",
+    purpose="shows the cluster's health on one page",
     beside="metrics",
     vital=False,
     place=place,

@@ -9,7 +9,7 @@ from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Mem
 
 component = Component(
     name="etcd",
-    purpose="lets the servers agree on which of them leads the database",
+    purpose="lets the servers agree on who leads, and who runs scheduled jobs",
     kind="dcs",
     default=True,
     place=place,

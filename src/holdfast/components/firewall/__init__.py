@@ -6,7 +6,7 @@ from holdfast.model.contract import Component
 
 component = Component(
     name="firewall",
-    purpose="lets in only what the parts need of one another",
+    purpose="blocks every connection that the design does not need",
     place=place,
     declare=declare,
     build=build,

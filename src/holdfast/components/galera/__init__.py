@@ -13,7 +13,7 @@ from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills,
 
 component = Component(
     name="galera",
-    purpose="a database for applications that want MySQL: all your data, whole on each of its servers",
+    purpose="the database, for applications written for MySQL",
     kind="database",
     options=GaleraOptions,
     declare=declare,

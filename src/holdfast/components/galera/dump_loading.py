@@ -118,6 +118,7 @@ def _name(text: str) -> str:
 DUMPS = Dumps(
     known=known,
     takes="what mysqldump, mariadb-dump, phpMyAdmin and Adminer write as SQL",
+    export="mysqldump --single-transaction --routines --triggers NAME",
     read=read,
     present=present,
     load=load,

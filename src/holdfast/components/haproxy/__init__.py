@@ -10,7 +10,7 @@ from holdfast.model.outage import Impact, while_one_is_left
 
 component = Component(
     name="haproxy",
-    purpose="leads visitors to a server that is well, and your application to the one that leads the database",
+    purpose="routes requests to healthy servers, and the application to its database",
     place=place,
     declare=declare,
     build=build,

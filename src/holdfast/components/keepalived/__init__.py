@@ -10,7 +10,7 @@ from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Mem
 # still comes last, so that the address moves once and not with every host.
 component = Component(
     name="keepalived",
-    purpose="keeps the address that visitors come to on a server that works",
+    purpose="keeps the floating address on a working server",
     place=place,
     declare=declare,
     build=build,

@@ -11,7 +11,7 @@ from holdfast.model.contract import Component, Diagnostics, Drills, Rules
 
 component = Component(
     name="nginx",
-    purpose="the front door: takes visitors in, encrypted, and leads each to a server that is well",
+    purpose="the front door: handles HTTPS and passes requests on",
     kind="edge",
     default=True,
     options=NginxOptions,

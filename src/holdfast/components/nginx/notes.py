@@ -11,7 +11,7 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield how visitors find a working server, and who vouches for the certificate."""
     options = options_of(layer)
     if options.vip:
-        way = f"Visitors use the floating address {options.vip}, so no separate load balancer is needed."
+        way = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
         yield Note(Topic.ASSUMPTIONS, "The network lets an address move between servers (VRRP). Most clouds do not.")
     elif options.balanced:
         way = "Visitors arrive through a load balancer, which you set up at your provider."

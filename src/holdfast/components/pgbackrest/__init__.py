@@ -12,7 +12,7 @@ from holdfast.model.storage import BackupOptions
 
 component = Component(
     name="pgbackrest",
-    purpose="copies the database away all the time, so that any moment of the last weeks can be brought back",
+    purpose="keeps backups of the cluster's secrets, and of any database with a write-ahead log",
     kind="backup",
     default=True,
     vital=False,

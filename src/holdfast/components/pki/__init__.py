@@ -6,7 +6,7 @@ from holdfast.model.contract import Component
 
 component = Component(
     name="pki",
-    purpose="certificates by which the parts know one another",
+    purpose="renews the certificates inside the cluster",
     place=place,
     declare=declare,
     build=build,

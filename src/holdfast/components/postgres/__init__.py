@@ -13,7 +13,7 @@ from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Mem
 
 component = Component(
     name="postgres",
-    purpose="the database: all your data, whole on each of its servers",
+    purpose="the database",
     kind="database",
     default=True,
     several=True,

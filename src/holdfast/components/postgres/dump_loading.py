@@ -121,6 +121,7 @@ def _name(text: str) -> str:
 DUMPS = Dumps(
     known=known,
     takes="what pg_dump writes as plain text, or with --format=custom",
+    export="pg_dump -Fc NAME",
     read=read,
     present=present,
     load=load,

@@ -11,7 +11,7 @@ from holdfast.model.contract import Component, Diagnostics, Membership, Monitori
 
 component = Component(
     name="prometheus",
-    purpose="watches all servers, and tells those whom you name when something is wrong",
+    purpose="collects metrics and raises alerts",
     kind="metrics",
     default=True,
     vital=False,

@@ -6,7 +6,7 @@ from holdfast.model.contract import Component
 
 component = Component(
     name="syslogng",
-    purpose="sends what every server notes down to those that keep it",
+    purpose="sends each server's logs to the log servers",
     beside="logs",
     vital=False,
     place=place,

@@ -9,7 +9,7 @@ from holdfast.model.contract import Component, Drills, Leading, Membership, Rule
 
 component = Component(
     name="valkey",
-    purpose="the cache: remembers what may be lost, so that pages come sooner",
+    purpose="the cache",
     kind="cache",
     default=True,
     several=True,

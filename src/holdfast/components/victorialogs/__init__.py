@@ -9,7 +9,7 @@ from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(
     name="victorialogs",
-    purpose="keeps what all servers note down, for searching",
+    purpose="stores and searches the logs",
     kind="logs",
     default=True,
     vital=False,

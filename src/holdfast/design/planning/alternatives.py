@@ -68,8 +68,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
 
 
 def _outage_s(design: Design, *hosts: str) -> float:
-    cost = cost_of(design, Failure(" and ".join(hosts), frozenset(hosts)))
-    return max((each.seconds for each in cost.outages.values()), default=0.0)
+    return cost_of(design, Failure(" and ".join(hosts), frozenset(hosts))).noticed_s
 
 
 def _tolerance(design: Design, main: Spec) -> tuple[int, str]:

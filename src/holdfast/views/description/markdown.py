@@ -1,149 +1,153 @@
-"""The description as Markdown: one page in plain words first, then everything that somebody may have to look up."""
+"""The document as Markdown: two pages to decide on, then the chapters for those who run the cluster."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from itertools import combinations
-from textwrap import wrap
+from collections.abc import Iterable, Iterator
 
+from holdfast import __version__
 from holdfast.design.design import Design
-from holdfast.design.failures import Cost, cost_of, double_failures, single_failures
-from holdfast.model.spec import Durability, Finding
-from holdfast.model.storage import BackupOptions, repositories
+from holdfast.design.planning.questions import QUESTIONS
+from holdfast.model.note import Topic
+from holdfast.views.description import proposal
+from holdfast.views.description.evidence import evidence
+from holdfast.views.description.move import move_plan
+from holdfast.views.description.situations import backups, failures
+from holdfast.views.description.subject import Subject
+from holdfast.views.description.summary import summary
 from holdfast.views.description.upkeep import calendar, symptoms
-from holdfast.views.failures import alike, outage_words, worse
 from holdfast.views.picture import rows, system_components
-from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.words import capital, counted, listed
-
-WIDTH = 120
+from holdfast.views.report.markdown import bullets, folded, plain, prose, table
+from holdfast.views.words import capital, joined, listed, unique
 
 
-@dataclass(frozen=True, slots=True)
-class Last:
-    """What was measured last: when, what was done, and what came of it."""
-
-    day: str
-    what: str
-    result: str
-
-
-def description(
-    design: Design,
-    findings: Iterable[Finding],
-    measured: Iterable[Last] = (),
-    reasons: Iterable[str] = (),
-    picture: str = "",
-) -> str:
-    """Return the whole text.
-
-    ``findings``: weaknesses of the design. ``measured``: the newest runs. ``reasons``: why the servers are as large
-    as they are, line by line. ``picture``: the file with the drawing, "" without one.
-    """
-    singles = [cost_of(design, each) for each in single_failures(design)]
-    doubles = list(worse(singles, (cost_of(design, each) for each in double_failures(design))))
+def description(subject: Subject, day: str, picture: str = "") -> str:
+    """Return the whole text. ``day``: its date. ``picture``: the file with the overview, "" for none."""
     blocks = [
-        f"# {plain(design.spec.name)}: how it works, and what happens when something breaks",
-        *_in_short(design, singles, doubles),
-        "## What should change",
-        _missing(findings),
-        *([f"![The servers, what runs on them, and who talks to whom]({picture})"] if picture else []),
-        "## When a server dies",
-        *_one_server(design, singles),
-        "## What runs where",
-        _parts(design),
-        "## What else can fail",
-        *_other_failures(singles, doubles),
-        "## What was measured",
-        _measured(measured),
-        *(["## How large it is, and why", "\n".join(reasons).strip()] if reasons else []),
-        "## Backups",
-        *_backups(design),
-        "## Security",
-        bullets(_security(design)),
-        "## What has to be done, and when",
-        table(("when", "what", "who"), calendar(design)),
-        "## When something is wrong",
-        "In the folder of the cluster file:",
-        table(("what you see", "what to do"), symptoms(design)),
-        "## Who talks to whom",
-        "Everything else is refused by the firewall of each server.",
-        _connections(design),
+        f"# Design document: {plain(subject.spec.name)}",
+        f"{day} · design {subject.design.name} · written by Holdfast {__version__}",
+        *summary(subject, picture),
+        "---",
+        "The following chapters are for those who build, run or audit the cluster.",
     ]
-    return "\n\n".join(_folded(block) for block in blocks if block) + "\n"
+    chapters = {title: own for title, chapter in _chapters(subject).items() if any(own := list(chapter))}
+    for number, (title, chapter) in enumerate(chapters.items(), start=1):
+        blocks += [f"## {number}. {title}", *chapter]
+    return folded(blocks)
 
 
-def _folded(block: str) -> str:
-    """Return a block with its prose in lines for eyes; tables, headings and pictures stay as they are."""
-    return "\n".join(line for each in block.split("\n") for line in (_fold(each) if len(each) > WIDTH else [each]))
+def _chapters(subject: Subject) -> dict[str, Iterable[str]]:
+    proposed = subject.proposal
+    return {
+        "Before you buy": [bullets(map(prose, proposed.advice))] if proposed else (),
+        "Load": proposal.load(proposed) if proposed else (),
+        "Architecture": (bullets(map(plain, _architecture(subject))), _servers(subject.design)),
+        "Alternatives": proposal.alternatives(proposed) if proposed else (),
+        "Capacity": proposal.capacity(proposed) if proposed else (),
+        "Costs": proposal.costs(proposed) if proposed else (),
+        "Failures": failures(subject),
+        "Backups and disaster recovery": backups(subject),
+        "Promises and test results": evidence(subject),
+        "Security": [bullets(_security(subject))],
+        "Monitoring": [bullets(_monitoring(subject))],
+        "Calendar": [table(("When", "What", "Who"), calendar(subject))],
+        "Moving from today's system": _moves(subject),
+        "Risks": [bullets(map(plain, unique(_risks(subject))))],
+        "Assumptions": _assumptions(subject),
+        "When something is wrong": [table(("What you see", "What to do"), symptoms(subject))],
+        "Appendix: programs": (_parts(subject.design), "`holdfast topology` draws them."),
+        "Appendix: connections": [_connections(subject.design)],
+    }
 
 
-def _fold(line: str) -> list[str]:
-    if line.startswith(("|", "#", "!")):
-        return [line]
-    return wrap(line, WIDTH, subsequent_indent="  " * line.startswith("- "), break_on_hyphens=False)
-
-
-def _in_short(design: Design, singles: Sequence[Cost], doubles: Sequence[Cost]) -> Iterator[str]:
-    spec = design.spec
-    names, entry = listed([host.name for host in spec.hosts]), listed(spec.domains) or spec.entry.vip or ""
-    door = f" Visitors come in at {entry}." if entry else ""
-    yield f"{counted(len(spec.hosts), 'server')} ({names}) do the work together.{door}"
-    hosts = [each for each in singles if each.failure.hosts and not each.lasts]
-    fatal = [each.failure.name for each in singles if each.failure.hosts and each.lasts]
-    longest_s = max((outage.seconds for each in hosts for outage in each.outages.values()), default=0.0)
-    lines = []
-    if hosts:
-        which = "any one server" if not fatal else listed([each.failure.name for each in hosts])
-        longest = f"The longest that anything waits is {longest_s:g} s."
-        lines.append(f"**When {which} dies, the others go on by themselves.** Nobody has to be awake. {longest}")
-    lines += [f"**When {each} dies, something stays away** until it is back; see below." for each in fatal]
-    lines.append(f"**What is lost:** {_LOSS[spec.promises.durability]}")
-    pairs = [each.failure.name for each in doubles if len(each.failure.hosts) > 1 and not each.failure.components]
-    if pairs:
-        which = "" if len(pairs) == len(list(combinations(spec.hosts, 2))) else f" ({listed(pairs)})"
-        lines.append(f"**When two servers die at once**{which}, {_without_two(design, doubles)}")
-    elif len(spec.hosts) > 2:
-        lines.append("**Any two servers may die at once**, too.")
-    lines.append(f"**Backups:** {' '.join(_backups(design))}")
-    alerts = "people are told within half a minute" if _alerts(design) else "nobody is told by itself"
-    lines.append(f"**When something is wrong,** {alerts}.")
-    yield bullets(lines)
-
-
-def _without_two(design: Design, doubles: Iterable[Cost]) -> str:
-    """Return what is left of the service when the worst two servers are dead."""
-    away = {name for each in doubles if not each.failure.components for name in each.outages}
-    if away & {design.serving("edge"), design.serving("app")}:
-        return "some of it stays away until one of them is back."
-    return "visitors still read pages, and nothing new is saved until one of them is back."
-
-
-_LOSS = {
-    Durability.PERFORMANCE: "the last changes before the death of a server, a second's worth or so.",
-    Durability.AVAILABILITY: "nothing that was confirmed to a customer, when one server dies.",
-    Durability.PROTECTION: "nothing that was confirmed to a customer. Rather than that, no change is taken.",
-}
-
-
-def _alerts(design: Design) -> bool:
-    return any(getattr(layer.options, "alerts", ()) for layer in design.spec.of_kind("metrics"))
-
-
-def _one_server(design: Design, singles: Iterable[Cost]) -> Iterator[str]:
-    costs = {each.failure.name: each for each in singles if len(each.failure.hosts) == 1}
-    lines = [(host.name, host.address, _noticed(costs[host.name])) for host in design.spec.hosts]
-    yield table(("server", "address", "what is noticed, at most"), lines)
-    example = design.spec.hosts[0].name
+def _architecture(subject: Subject) -> Iterator[str]:
     yield (
-        "All of it ends by itself, and a server that comes back joins again by itself. When it does not come back, "
-        f"put an empty one with the same address in its place, and say its name: `holdfast replace {example}`. "
-        "Customers do not wait for that, but until then there is one server less to lose: do it within a day."
+        "The servers run Debian 13 and its packages. There is no orchestrator such as Kubernetes to look after, and "
+        "the cluster does not depend on an operator's computer."
+    )
+    yield from subject.notes(Topic.ARCHITECTURE)
+    if subject.spec.sites:
+        main, standby = (each.name for each in subject.spec.sites)
+        yield (
+            f"Site {standby} is a cluster of its own that follows {main}; writes do not wait for it. It takes over "
+            "only on command, because it cannot tell a destroyed site from a broken line. The failure times in this "
+            f"document apply while {main} is in charge."
+        )
+
+
+def _servers(design: Design) -> str:
+    serving = [layer for kind in ("edge", "app", "database", "cache", "files") for layer in design.spec.of_kind(kind)]
+    lines = (
+        (
+            host.name,
+            host.address,
+            ", ".join(filter(None, (host.site, host.zone if host.zone != host.name else ""))) or "not stated",
+            ", ".join(unique(layer.written for layer in serving if host.name in layer.hosts)),
+        )
+        for host in design.spec.hosts
+    )
+    return table(("Server", "Address", "Location", "Serves"), lines)
+
+
+def _security(subject: Subject) -> Iterator[str]:
+    spec = subject.spec
+    ports = joined([str(port) for port in sorted({flow.port for flow in subject.design.flows if not flow.source})])
+    yield f"Each server has a firewall. Ports open to everybody: {ports}. The appendix lists all other connections."
+    yield (
+        "Traffic for databases, backups and logs is encrypted. Traffic from the front door to the application is "
+        "not, so the network between the servers must be private."
+    )
+    yield from map(plain, subject.notes(Topic.SECURITY))
+    yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
+    who = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""
+    yield (
+        f"Operators{plain(who)} log in over SSH as {plain(spec.ssh.user)}. All have full rights; there are no roles. "
+        "`holdfast history` shows who changed the cluster, but is not tamper-proof and does not show who read data."
+    )
+    if subject.databases:
+        hosts = joined(spec.hosts_of("database"), "or")
+        yield f"An intruder who becomes root on server {hosts} can read and change the database."
+    yield (
+        "Holdfast generates the cluster's passwords and keeps them out of the cluster file. The recovery key "
+        "(`holdfast state key`) unlocks them: keep it on paper, away from the servers."
     )
 
 
-def _noticed(cost: Cost) -> str:
-    longest = sorted(cost.outages.values(), key=lambda each: -each.seconds)
-    return "; ".join(map(outage_words, longest)) or "nothing"
+def _monitoring(subject: Subject) -> Iterator[str]:
+    if not subject.spec.of_kind("metrics"):
+        yield "No metrics are collected."
+    if not subject.alerts_somebody:
+        yield "Nobody receives alerts. You learn of a failure only by looking, with `holdfast status`."
+    yield from map(plain, subject.notes(Topic.MONITORING))
+    if not subject.spec.of_kind("logs"):
+        yield "Logs stay on the server that wrote them, and are lost with it."
+
+
+def _moves(subject: Subject) -> Iterator[str]:
+    if subject.proposal and (database := subject.proposal.answers.database).instead:
+        yield f"Holdfast cannot import {database}. Converting it is a project of its own, and not part of this plan."
+    for name, move in subject.moves.items():
+        if len(subject.moves) > 1:
+            yield f"### {plain(name)}"
+        yield from move_plan(subject.main, name, move)
+
+
+def _risks(subject: Subject) -> Iterator[str]:
+    yield from (f"{capital(each.what)}. Remedy: {each.remedy}." for each in subject.findings)
+    yield from subject.notes(Topic.RISKS)
+    yield "Spare servers do not help against a bug in the application, or against an attack that floods the network."
+    yield "Holdfast is young. Its failure times were measured on lab machines, and yours may differ."
+
+
+def _assumptions(subject: Subject) -> Iterator[str]:
+    general = (
+        "The application runs on several servers at once, keeps no sessions on disk, and reconnects after errors.",
+        "Servers fail independently unless the cluster file puts them in one zone, and disks keep what they confirm.",
+    )
+    yield bullets(map(plain, (*general, *subject.notes(Topic.ASSUMPTIONS))))
+    if subject.proposal and (assumed := subject.proposal.assumptions):
+        yield "These questions were not answered. If a value is wrong, correct it in `answers.yaml`."
+        yield table(
+            ("Key", "Question", "Assumed"),
+            ((key, QUESTIONS[key].text.replace("`", ""), value) for key, value in assumed),
+        )
 
 
 def _parts(design: Design) -> str:
@@ -153,54 +157,7 @@ def _parts(design: Design) -> str:
         hosts = [member.host for member in design.of(name)]
         where = "all servers" if len(hosts) == every > 1 else listed(hosts)
         lines.append((name, design.components[name].purpose, where))
-    return table(("part", "what it is there for", "on"), lines)
-
-
-def _other_failures(singles: Sequence[Cost], doubles: Sequence[Cost]) -> Iterator[str]:
-    yield "A whole part can fail on all servers at once: by a mistake in its settings, or a fault in its program."
-    yield _costs(each for each in singles if each.failure.components)
-    yield "Two things at once that cost more than each alone:"
-    yield _costs(each for each in doubles if not each.failure.components) or "None."
-
-
-def _costs(costs: Iterable[Cost]) -> str:
-    lines = [
-        (names, "; ".join(f"{name}: {outage_words(each)}" for name, each in outages) or "nobody notices")
-        for outages, names in alike(costs).items()
-    ]
-    return table(("what fails", "what that costs"), lines)
-
-
-def _measured(measured: Iterable[Last]) -> str:
-    found = table(("when", "what", "result"), ((each.day, each.what, each.result) for each in measured))
-    return found or (
-        "Nothing yet: the figures above follow from the rules of the programs. `holdfast prove` breaks the cluster "
-        "on purpose and measures them, and `holdfast load` how many visitors it can serve."
-    )
-
-
-def _backups(design: Design) -> Iterator[str]:
-    layers = [layer for layer in design.spec.of_kind("backup") if isinstance(layer.options, BackupOptions)]
-    if not layers:
-        yield "None. A table that somebody drops is gone on every server. `backup: {}` under `layers` changes that."
-    for layer in layers:
-        places = " and ".join(each.place for each in repositories(design.spec, layer))
-        keep = layer.options.keep.removesuffix("d") if isinstance(layer.options, BackupOptions) else ""
-        yield f"Any moment of the last {keep} days can be brought back, from {places}. Each week one is tried."
-
-
-def _security(design: Design) -> Iterator[str]:
-    spec = design.spec
-    yield "From outside only the front door and SSH can be reached. Between the servers, only what is listed below."
-    yield (
-        "Data, backups and logs travel between the servers encrypted, with certificates that renew themselves. The "
-        "front door asks the application without encryption: the network between the servers must be your own."
-    )
-    yield (
-        f"Operators log in as {plain(spec.ssh.user)} with an SSH key. Passwords of the parts are made by Holdfast, "
-        "and stand in no file that is committed."
-    )
-    yield "Whoever has the recovery key (`holdfast state key`) can go on from another computer. Keep it on paper."
+    return table(("Program", "Purpose", "Runs on"), lines)
 
 
 def _connections(design: Design) -> str:
@@ -216,9 +173,4 @@ def _connections(design: Design) -> str:
         )
         for (reason, port, protocol), pairs in sorted(found.items())
     )
-    return table(("why", "port", "from", "to"), lines)
-
-
-def _missing(findings: Iterable[Finding]) -> str:
-    lines = [f"{capital(plain(each.what))}. *{capital(plain(each.remedy))}.*" for each in findings]
-    return bullets(lines) or "Nothing that Holdfast knows of."
+    return table(("Purpose", "Port", "From", "To"), lines)

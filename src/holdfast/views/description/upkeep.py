@@ -1,49 +1,56 @@
-"""What has to be done to a cluster, and when; and what to do when something is wrong. Only what it has is named."""
+"""The calendar of duties, and first aid. Both name only what the cluster has."""
 
 from collections.abc import Iterator
 
-from holdfast.design.design import Design
-from holdfast.model.storage import BackupOptions
+from holdfast.views.description.subject import Subject
 
-BY_ITSELF, YOU = "by itself", "you"
+CLUSTER, YOU = "automatic", "you"
 
 
-def calendar(design: Design) -> Iterator[tuple[str, str, str]]:
+def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
     """Yield when something is done, what, and by whom."""
-    spec = design.spec
-    tried = any(engine.recovery for engine in design.components.values())
-    for layer in spec.of_kind("backup"):
-        if isinstance(layer.options, BackupOptions):
-            yield f"every day at {layer.options.schedule} UTC", "a backup", BY_ITSELF
-            if tried:
-                yield "every week", "a backup is restored beside the database, and read", BY_ITSELF
-    yield "every two months", "new certificates", BY_ITSELF
-    yield "every week", "look whether all is well: holdfast status, or the page of holdfast console", YOU
+    spec = subject.spec
+    if subject.backup and subject.folders:
+        yield "Hourly", "Back up the uploads", CLUSTER
+    if subject.backup and subject.databases:
+        yield f"Daily at {subject.backup.schedule} UTC", "Back up the database", CLUSTER
+        yield "Weekly", "Restore a backup beside the database and check it", CLUSTER
+    yield "Every two months", "Renew the certificates inside the cluster", CLUSTER
     if spec.patch_every:
-        yield f"{spec.patch_every} UTC", "security updates, one server after the other", BY_ITSELF
+        yield f"{spec.patch_every} UTC", "Install security updates, one server at a time", CLUSTER
     else:
-        yield "every week", "security updates, one server after the other: holdfast patch", YOU
-    yield "every three months", "break it on purpose, in a lab or at a quiet hour: holdfast prove", YOU
-    if spec.of_kind("database"):
-        yield "every year", "compare disks and visitors with what was planned", YOU
+        yield "Weekly", "Install security updates: holdfast patch", YOU
+    yield "Weekly" if subject.alerts_somebody else "Daily", "Check the cluster's health: holdfast status", YOU
+    if spec.sources:
+        yield "Monthly", "Update the application and its libraries: holdfast release", YOU
+    yield "Quarterly", "Rehearse failures, in a lab or at a quiet hour: holdfast prove", YOU
+    yield "Quarterly", "Look for security holes: holdfast audit", YOU
+    if spec.sites:
+        yield "Twice a year", "Switch to the standby site and back: holdfast site switch", YOU
+    yield "Yearly", "Compare traffic and disk use with the plan, and write this document again", YOU
 
 
-def symptoms(design: Design) -> Iterator[tuple[str, str]]:
+def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
     """Yield what somebody sees, and what to do."""
-    has = {layer.kind for layer in design.spec.layers.values()}
-    first = design.spec.hosts[0].name
-    if "logs" in has:
-        yield "It was away, and nobody knows why", "holdfast diagnose"
-    yield "Pages do not come, or orders fail", "holdfast status names what is wrong, and what helps"
-    if "logs" in has:
+    spec = subject.spec
+    yield "Requests fail", "holdfast status names the cause and a remedy"
+    if spec.of_kind("logs"):
+        yield "There was an outage, and nobody knows why", "holdfast diagnose"
         yield "The application shows errors", "holdfast logs --level error --since 1h"
-    yield "A server does not come back", f"holdfast replace {first}"
-    if design.spec.sources:
-        yield "The newest version of the application is broken", "holdfast release rollback"
-    if "backup" in has and any(engine.recovery for engine in design.components.values()):
-        yield "Somebody dropped a table", "holdfast restore --before-drop --table NAME; newer data of others stay"
-        yield "Somebody deleted other data", "holdfast restore --to MOMENT --beside opens a copy from before"
-        hosts = " ".join(host.name for host in design.spec.hosts)
-        yield "All servers are lost", f"holdfast join, then holdfast replace {hosts}"
-    yield "Somebody changed a server by hand", "holdfast diff shows it, holdfast apply mends it"
-    yield "Your own computer is lost", "holdfast join, on another one, with the recovery key"
+    yield "A server does not come back", "Put an empty one at its address, then: holdfast replace NAME"
+    if spec.sources:
+        yield "The latest release is broken", "holdfast release rollback"
+    for layer in subject.databases if subject.backup else ():
+        restore = "holdfast restore" + (f" --layer {layer.name}" if layer.name != layer.kind else "")
+        yield "Somebody dropped a table", f"{restore} --before-drop --table NAME"
+        yield "Somebody deleted rows", f"{restore} --to MOMENT --beside opens an earlier copy"
+    if subject.backup and subject.folders:
+        yield "Somebody deleted uploads", "holdfast restore --layer APPLICATION --to MOMENT --missing"
+    if spec.sites:
+        main, standby = (each.name for each in spec.sites)
+        yield f"Site {main} is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
+    elif subject.offsite:
+        hosts = " ".join(host.name for host in spec.hosts)
+        yield "All servers are lost", f"Read the chapter on backups, then: holdfast replace {hosts}"
+    yield "Somebody changed a server by hand", "holdfast diff shows the change, holdfast apply undoes it"
+    yield "Your own computer is lost", "On another one, with the recovery key: holdfast join"

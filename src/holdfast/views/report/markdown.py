@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Sequence
+from textwrap import wrap
 
 from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Proof
 from holdfast.views.report.figures import (
@@ -28,6 +29,7 @@ from holdfast.views.report.figures import (
 from holdfast.views.words import capital, clean, counted
 
 # What would be a link, an emphasis, a tag, a cell's end or an entity. Underscores stay: names have them.
+WIDTH = 120
 _SPECIAL = re.compile(r"([\\`*\[\]<>|&~$])")
 
 
@@ -53,6 +55,11 @@ def markdown(proof: Proof) -> str:
 def plain(words: str) -> str:
     """Return words that mean themselves in Markdown, in one line."""
     return _SPECIAL.sub(r"\\\1", clean(words))
+
+
+def prose(words: str) -> str:
+    """Return words as `plain` does, but keep what stands between backticks as code."""
+    return re.sub(rf"`[^`]+`|{_SPECIAL.pattern}", lambda found: "\\" * bool(found[1]) + found[0], clean(words))
 
 
 def code(words: str) -> str:
@@ -84,6 +91,27 @@ def _row(cells: Sequence[str], widths: Sequence[int], numeric: int) -> str:
 def bullets(items: Iterable[str]) -> str:
     """Return a list of lines that are Markdown already."""
     return "\n".join(f"- {item}" for item in items)
+
+
+def folded(blocks: Iterable[str]) -> str:
+    """Return blocks as one text with its prose wrapped; tables, headings, pictures and code stay whole."""
+    return "\n\n".join("\n".join(map(_fold, block.split("\n"))) for block in blocks if block) + "\n"
+
+
+def _fold(line: str) -> str:
+    if line.startswith(("|", "#", "!")):
+        return line
+    item = re.match(r"- |\d+\. ", line)
+    # No break in a command, nor before what would start a list.
+    glued = re.sub(r"`[^`]*`| (?=\d+\. |[-+#] )", lambda found: found[0].replace(" ", "\0"), line)
+    lines = wrap(
+        glued,
+        WIDTH,
+        subsequent_indent=" " * (item.end() if item else 0),
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
+    return "\n".join(lines).replace("\0", " ")
 
 
 def _head(proof: Proof) -> str:

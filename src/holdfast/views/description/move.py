@@ -1,0 +1,121 @@
+"""The plan of a move from the old system: what to copy when, the outage, and the way back."""
+
+from collections.abc import Iterator, Mapping
+
+from holdfast.design.design import Design
+from holdfast.design.planning.units import amount
+from holdfast.model.spec import SiteOptions
+from holdfast.model.sql import SqlTerms
+from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, outage_s
+from holdfast.views.backups import size_words
+from holdfast.views.report.markdown import bullets
+from holdfast.views.words import joined
+
+DATABASE, UPLOADS = "the database", "the uploads"
+NO_MORE = "Do not import again: that would erase the new data."
+# An outage that is longer does not fit into a night.
+NIGHT_S = 6 * 3600.0
+
+
+def move_plan(design: Design, application: str, move: Move) -> Iterator[str]:
+    """Yield the plan for one application, as blocks of Markdown."""
+    parts = _parts(design, application, move)
+    if not parts:
+        yield (
+            "The cluster keeps neither a database nor uploads for this application, so there is nothing to import. "
+            "Run `holdfast apply`, test the application, and point DNS at the cluster. To go back, point DNS back."
+        )
+        return
+    yield f"**{move_outage_words(design, application, move)}**"
+    yield bullets(_basis(parts))
+    steps = _steps(design, application, joined(list(parts)))
+    yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, start=1))
+    tunnel = f" (`holdfast tunnel{_option(design, application)}` reaches the database)" if DATABASE in parts else ""
+    yield (
+        "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
+        f"exists only in the cluster. Close the site again, copy {joined(list(parts))} back by hand{tunnel}, and "
+        "point DNS back. Holdfast has no command for this, and an older database may refuse a newer dump, so try it "
+        "during the rehearsal."
+    )
+
+
+def move_outage_words(design: Design, application: str, move: Move) -> str:
+    """Return how long the move closes the site; "" if nothing has to be copied."""
+    parts = _parts(design, application, move).values()
+    if not parts:
+        return ""
+    if not all(each.import_s for each in parts):
+        return "Moving in takes the service offline once; a rehearsal will show for how long."
+    basis = "based on the rehearsal" if all(each.rehearsal for each in parts) else "a rough estimate until rehearsed"
+    long = " A database specialist can shorten that." if _too_long(move.dump) else ""
+    return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{long}"
+
+
+def _too_long(dump: Transfer) -> bool:
+    return outage_s(dump) > NIGHT_S
+
+
+def _export(design: Design, application: str) -> str:
+    """Return the command that dumps an application's old database; "" if the cluster has none for it."""
+    servers = design.contexts[design.of(design.serving(application))[0]].bound(SqlTerms)
+    return next((each.offer.terms.dumps.export for each in servers if each.offer.terms.dumps), "")
+
+
+def _folders(design: Design, application: str) -> tuple[str, ...]:
+    options = design.spec.layers[application].options
+    return options.files if isinstance(options, SiteOptions) else ()
+
+
+def _option(design: Design, application: str) -> str:
+    return f" --app {application}" if len(design.spec.of_kind("app")) > 1 else ""
+
+
+def _parts(design: Design, application: str, move: Move) -> dict[str, Transfer]:
+    database = {DATABASE: move.dump} if _export(design, application) else {}
+    return database | ({UPLOADS: move.files} if _folders(design, application) else {})
+
+
+def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
+    for name, each in parts.items():
+        takes = f"Importing {name} ({size_words(each.size_bytes)}) takes about {amount(max(each.import_s, 1))}"
+        if tried := each.rehearsal:
+            yield f"{takes}. On {tried.day}, {size_words(tried.size_bytes)} took {amount(tried.took_s)}."
+        elif each.size_bytes:
+            yield f"{takes}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
+        else:
+            yield f"The size of {name} is unknown. Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB."
+    yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
+    if len(parts) > 1 and parts[DATABASE].import_s and parts[UPLOADS].import_s > SWITCH_S:
+        yield (
+            "If you can stop new uploads earlier, import them beforehand. The outage then shrinks to about "
+            f"{amount(outage_s(parts[DATABASE]))}."
+        )
+    if DATABASE in parts and _too_long(parts[DATABASE]):
+        yield (
+            "That is more than a night. Holdfast always copies everything; for a short outage, a database "
+            "administrator must set up replication from the old system."
+        )
+
+
+def _steps(design: Design, application: str, what: str) -> Iterator[str]:
+    export, folders = _export(design, application), _folders(design, application)
+    words = f"{' old.dump' if export else ''}{' --files FOLDER' if folders else ''}{_option(design, application)}"
+    each_folder = f", and likewise for {joined(folders[1:])}" if folders[1:] else ""
+    into = f" --into {folders[0]}" if folders[1:] else ""
+    dump = f" Make the dump with `{export} >old.dump`." if export else ""
+    yield "**Two weeks before: build.** Set up the servers with `holdfast apply`. The old site keeps running."
+    yield (
+        f"**One week before: rehearse.** Copy {what} to your computer, and time that.{dump} Run "
+        f"`holdfast import{words}{into} --replace`{each_folder}. Test the new site with mail and payments switched "
+        "off, because it now holds real data. Holdfast times the import and uses it in this plan from then on."
+    )
+    yield "**Two days before: prepare.** Lower the TTL of your DNS records to 5 minutes. Announce the outage."
+    yield "**On the day: close the old site,** and stop its scheduled jobs. The outage begins."
+    yield (
+        f"**Copy {what} again,** with the same commands. The import replaces the rehearsal's data and checks that "
+        "everything has arrived. If it fails, repeat it or reopen the old site."
+    )
+    target = "the load balancer" if design.spec.entry.balanced else "the cluster's public address"
+    yield f"**Switch.** Test the new site, switch mail and payments on, and point DNS at {target}. The outage ends."
+    backup = "Run `holdfast backup run`. " if design.spec.of_kind("backup") else ""
+    yield f"**Afterwards.** {backup}Keep the old system, closed, for two weeks. {NO_MORE}"

@@ -1,0 +1,101 @@
+"""The picture for the first page: the way from visitors to their data and its backups, in eight boxes at most."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from holdfast.model.watch import State
+from holdfast.views.description.subject import Subject
+from holdfast.views.layout import Box
+from holdfast.views.palette import LIGHT
+from holdfast.views.words import counted
+from holdfast.views.xmltext import path, rect, short, tag, text, tip
+
+WIDTH, HEIGHT = 860, 250
+CARD_WIDTH, CARD_HEIGHT, STEP, MARGIN = 140, 72, 175, 10
+MIDDLE, ROW = 138, 90
+_STYLE = f"""
+.overview text{{font-size:12px;font-family:system-ui,'DejaVu Sans',sans-serif;fill:{LIGHT.muted}}}
+.overview .name{{font-size:14px;font-weight:700;fill:{LIGHT.text}}}
+.overview .paper{{fill:{LIGHT.card}}}
+.overview .site{{fill:{LIGHT.zone};stroke:{LIGHT.zone_edge}}}
+.overview .there{{fill:{LIGHT.card};stroke:{LIGHT.accent};stroke-width:1.5}}
+.overview .missing{{fill:{LIGHT.states[State.DOWN][1]};stroke:{LIGHT.states[State.DOWN][0]};stroke-dasharray:5 4}}
+.overview .arrow{{fill:none;stroke:{LIGHT.muted};stroke-width:1.5}}
+"""
+
+
+class Card(NamedTuple):
+    """A box with a name and two short lines. ``missing``: the design should have this, and has not."""
+
+    name: str
+    first: str
+    second: str = ""
+    missing: bool = False
+
+
+def overview_svg(subject: Subject) -> str:
+    """Return the picture as SVG."""
+    spec = subject.spec
+    inside = [column for column in _inside(subject) if column]
+    way = "via a load balancer" if spec.entry.balanced else "via one address" if spec.entry.vip else "via any server"
+    columns = [[Card("Visitors", way, spec.domains[0] if spec.domains else "")], *inside, list(_outside(subject))]
+    site = Box(MARGIN + STEP - 12, MARGIN, (len(inside) - 1) * STEP + CARD_WIDTH + 24, HEIGHT - 2 * MARGIN)
+    title = f"{f'Site {spec.site.name}' if spec.site else 'The cluster'}: {counted(len(spec.hosts), 'server')}"
+    parts = [
+        tip("From visitors to their data and its backups"),
+        tag("style", _STYLE),
+        rect(Box(0, 0, WIDTH, HEIGHT), "paper", 12),
+        rect(site, "site", 12),
+        text(site.x + 12, site.y + 24, title, "name"),
+    ]
+    for number, column in enumerate(columns):
+        x = MARGIN + number * STEP
+        parts += _column(column, x, site.right if column is columns[-1] else x - STEP + CARD_WIDTH)
+    size = f"0 0 {WIDTH} {HEIGHT}"
+    return (
+        tag("svg", "\n".join(parts), xmlns="http://www.w3.org/2000/svg", viewBox=size, class_="overview", role="img")
+        + "\n"
+    )
+
+
+def _inside(subject: Subject) -> Iterator[list[Card]]:
+    for kind, name, task in (("edge", "Front door", "spreads requests"), ("app", "Application", "answers them")):
+        hosts = subject.spec.hosts_of(kind)
+        yield [Card(name, task, f"on {counted(len(hosts), 'server')}")] if hosts else []
+    stores, saved = [], "with backups" if subject.backup else "no backups"
+    if subject.databases:
+        offering = [
+            member.component
+            for member, own in subject.main.declarations.items()
+            if any(each.kind == "sql" for each in own.offers)
+        ]
+        stores.append(Card("Database", counted(min(map(offering.count, offering)), "live copy"), saved))
+    if subject.folders:
+        copies = min(len(layer.hosts) if layer else 1 for _, layer in subject.folders)
+        stores.append(Card("Uploads", counted(copies, "live copy"), saved))
+    elif subject.spec.of_kind("cache"):
+        stores.append(Card("Cache", "speeds up pages", "may be lost"))
+    yield stores
+
+
+def _outside(subject: Subject) -> Iterator[Card]:
+    if other := subject.spec.other:
+        yield Card(
+            "Standby site", f"{other.sites[-1].name}: {counted(len(other.hosts), 'server')}", "switched by hand"
+        )
+    if subject.offsite and subject.backup:
+        yield Card("Off-site backup", subject.offsite[0], f"last {subject.backup.keep[:-1]} days")
+    else:
+        yield Card("Off-site backup", "not set up", missing=True)
+
+
+def _column(cards: Sequence[Card], x: float, from_x: float) -> Iterator[str]:
+    """Yield boxes above each other, with arrows from the left."""
+    for row, card in enumerate(cards):
+        y, centre = MIDDLE + ROW * (row - (len(cards) - 1) / 2), x + CARD_WIDTH / 2
+        if from_x > 0 and not card.missing:
+            yield path(f"M{from_x:g} {MIDDLE}H{x - 16:g}V{y:g}H{x - 2:g}m-5-4l5 4l-5 4", "arrow")
+        yield rect(Box(x, y - CARD_HEIGHT / 2, CARD_WIDTH, CARD_HEIGHT), "missing" if card.missing else "there", 8)
+        yield text(centre, y - 12, card.name, "name", "middle")
+        yield text(centre, y + 7, short(card.first, 20), "line", "middle")
+        yield text(centre, y + 23, short(card.second, 20), "line", "middle")

@@ -1,0 +1,110 @@
+"""The chapters that follow from the customer's answers: load, capacity, alternatives and costs."""
+
+from collections.abc import Iterator
+from math import isinf, log
+
+from holdfast.design.planning.proposal import Alternative, Proposal
+from holdfast.design.planning.units import amount, rounded
+from holdfast.views.report.markdown import bullets, plain, table
+from holdfast.views.words import capital, counted
+
+# Order larger servers at this share of the capacity: that leaves time to get them.
+GROW_AT = 0.8
+HORIZON_MONTHS = 36
+
+
+def money(proposal: Proposal, price: float) -> str:
+    """Return a price with its currency."""
+    return f"{price:,.0f} {proposal.prices.currency}"
+
+
+def outage_length(length_s: float) -> str:
+    """Return how long an outage lasts, which may be until a repair."""
+    return "until it is repaired" if isinf(length_s) else f"up to {amount(length_s)}"
+
+
+def capacity_per_s(cluster: Alternative) -> float:
+    """Return the requests a second that the weakest group of servers can take."""
+    return min(each.capacity_per_s for each in cluster.sizes)
+
+
+def load(proposal: Proposal) -> Iterator[str]:
+    """Yield the estimate with its factors."""
+    found = proposal.load
+    yield (
+        f"The busiest minutes of the busiest day bring about {rounded(found.today_per_s)} requests a second today, "
+        f"and {rounded(found.planned_per_s)} in a year. The estimate has these factors:"
+    )
+    yield table(("Factor", "Meaning"), found.factors)
+
+
+def capacity(proposal: Proposal) -> Iterator[str]:
+    """Yield the size of the servers, their headroom, and when to grow."""
+    if not (cluster := proposal.cluster):
+        yield "No server in the price table is large enough for this load on the hosts of this cluster."
+        return
+    for size in cluster.sizes:
+        yield f"**{plain(str(size))}**"
+        yield bullets(plain(f"{capital(what)}: {why}.") for what, why in size.reasons)
+    most, found = capacity_per_s(cluster), proposal.load
+    yield (
+        f"**Headroom.** Servers of this size take about {rounded(most)} requests a second. Today's peak uses "
+        f"{found.today_per_s / most:.0%} of that, and next year's {found.planned_per_s / most:.0%}. Holdfast has not "
+        "checked that your servers have this size."
+    )
+    yield (
+        f"**When to grow.** Order larger servers when a disk is {GROW_AT:.0%} full, or when peaks reach "
+        f"{rounded(GROW_AT * most)} requests a second. "
+        f"{_when(GROW_AT * most / found.today_per_s, proposal.answers.growth)} "
+        "More servers help the application, but do not speed up writes to a database."
+    )
+
+
+def _when(room: float, growth: float) -> str:
+    """Say when traffic will be ``room`` times today's, if each year multiplies it by ``growth``."""
+    if room <= 1:
+        return "Today's peak is there already."
+    if growth <= 1 or (months := 12 * log(room) / log(growth)) > HORIZON_MONTHS:
+        return f"At the expected growth, such peaks are more than {HORIZON_MONTHS // 12} years away."
+    return f"At the expected growth, such peaks are about {counted(max(1, round(months)), 'month')} away."
+
+
+def alternatives(proposal: Proposal) -> Iterator[str]:
+    """Yield the other ways side by side, and what speaks against each."""
+    rows = (
+        (
+            capital(each.name) + (" (this design)" if each == proposal.cluster else ""),
+            money(proposal, each.monthly),
+            counted(each.hours, "hour"),
+            outage_length(each.outage_s),
+            capital("; ".join(why for _, why in each.misses) or _no_miss(proposal, each)),
+        )
+        for each in proposal.alternatives
+    )
+    yield table(("Alternative", "Price a month", "Work a month", "Outage if a server fails", "Against it"), rows)
+    others = (each for each in proposal.alternatives if each != proposal.cluster)
+    yield bullets(
+        f"**{plain(capital(each.name))}.** *Survives:* {plain(each.survives)} *Work:* {plain(each.work)}"
+        for each in others
+    )
+
+
+def _no_miss(proposal: Proposal, alternative: Alternative) -> str:
+    if not proposal.cluster or alternative == proposal.cluster:
+        return ""
+    more = alternative.monthly - proposal.cluster.monthly
+    if more > 0:
+        return f"it costs {money(proposal, more)} more"
+    return "it takes more work" if alternative.hours > proposal.cluster.hours else "nothing in your goals"
+
+
+def costs(proposal: Proposal) -> Iterator[str]:
+    """Yield the monthly bill."""
+    if cluster := proposal.cluster:
+        items = (*cluster.costs, ("total", cluster.monthly))
+        yield table(("Item", "A month"), ((capital(item), money(proposal, price)) for item, price in items), 1)
+        yield (
+            f"That is {money(proposal, 12 * cluster.monthly)} a year, at the prices of {proposal.prices.date} in "
+            "`prices.yaml`; get quotes before you decide. It excludes tax, traffic fees, the move, and the wages for "
+            f"about {cluster.hours} hours a month. {plain(cluster.work)}"
+        )

@@ -1,0 +1,197 @@
+"""The first two pages: what somebody needs in order to decide."""
+
+from collections.abc import Iterator
+from urllib.parse import quote
+
+from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
+from holdfast.design.planning.proposal import Alternative, Proposal
+from holdfast.design.planning.questions import in_words
+from holdfast.design.planning.software import OTHER, UNKNOWN
+from holdfast.design.planning.units import amount, rounded
+from holdfast.drills.record import Verdict
+from holdfast.model.outage import LASTING
+from holdfast.views.description.evidence import checks, evidence_words
+from holdfast.views.description.move import move_outage_words
+from holdfast.views.description.proposal import capacity_per_s, money, outage_length
+from holdfast.views.description.situations import lost_words, situations, uploads_words, worst
+from holdfast.views.description.subject import Subject
+from holdfast.views.failures import noticed_words
+from holdfast.views.report.markdown import bullets, plain, prose, table
+from holdfast.views.words import capital, counted, joined
+
+Goal = tuple[str, str, str, bool]
+MET, MISSED = "yes", "NO"
+FIRE = "Protection against fire"
+
+
+def summary(subject: Subject, picture: str) -> Iterator[str]:
+    """Yield the blocks; ``picture``: the file with the overview, "" for none."""
+    proposal = subject.proposal
+    yield "## Summary"
+    if proposal:
+        yield f"**The need.** {plain(_scenario(proposal))}"
+    yield f"**The design.** {plain(' '.join(_design(subject)))}"
+    if proposal and proposal.cluster:
+        yield f"**The cost.** {' '.join(_cost(subject, proposal, proposal.cluster))}"
+    if proposal:
+        yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
+    if picture:
+        yield f"![From visitors to their data and its backups]({quote(picture)})"
+    if proposal and proposal.cluster:
+        yield "## Goals"
+        yield table(("Goal", "Wanted", "This design", "Met"), _goal_rows(subject, proposal, proposal.cluster))
+    yield "## What happens if"
+    yield table(("Event", "What visitors notice", "Saved data lost", "Recovery"), situations(subject))
+    yield f"**Tests.** {plain(evidence_words(subject))}"
+    if questions := bullets(_open_questions(subject)):
+        yield from ("## Open questions", questions)
+
+
+def _scenario(proposal: Proposal) -> str:
+    answers = proposal.answers
+    built = f", built with {answers.software}," if answers.software not in (OTHER, UNKNOWN) else ""
+    stored = {"in its database": answers.data_gb, "of uploads": answers.uploads_gb}
+    holds = joined([f"{size:,g} GB {what}" for what, size in stored.items() if size]) or "no data yet"
+    growth = f"{answers.growth:.4g}-fold growth" if answers.growth >= 2 else f"{answers.growth - 1:.0%} growth"
+    assumed = [key for key in ("business", "traffic", "data", "uploads") if key not in answers.given]
+    return (
+        f"{capital(answers.business.in_words)}{built} handles {answers.traffic} and holds {holds}. The plan allows "
+        f"for {growth} within a year, and for peak days with {answers.peak:.4g} times the usual traffic."
+        f"{f' Not answered, and so assumed: {joined(assumed)}.' if assumed else ''}"
+    )
+
+
+def _design(subject: Subject) -> Iterator[str]:
+    spec = subject.spec
+    standby = f", plus {len(spec.other.hosts)} at a standby site" if spec.other else ""
+    yield f"The cluster has {counted(len(spec.hosts), 'server')}{standby}."
+    if fatal := [each for each in subject.servers if each.noticed_s == LASTING]:
+        names = joined([each.failure.name for each in fatal], "or")
+        yield f"It has a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
+    else:
+        longest_s = worst(subject.servers).noticed_s
+        within = f" within {longest_s:g} s" if longest_s else ""
+        yield f"If any one fails, the others take over automatically{within}."
+    if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:
+        yield from uploads_words(subject)
+
+
+def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[str]:
+    yield f"Each month, about {money(proposal, cluster.monthly)} and {cluster.hours} hours of work."
+    if len(subject.moves) == 1 and not proposal.refusals:
+        yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
+
+
+def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
+    yield from (f"This design does not fit, because {each.because}. {each.instead}" for each in proposal.refusals)
+    if (cluster := proposal.cluster) and not proposal.refusals:
+        missed = [goal for goal, *_, met in _goal_rows(subject, proposal, cluster) if met == MISSED]
+        if missed == [FIRE]:
+            yield "The design will meet every goal once off-site backups are set up; the price includes them."
+        elif missed:
+            yield f"As it stands, the design misses {counted(len(missed), 'goal')}: {joined(missed).lower()}."
+        else:
+            yield "On paper, the design meets every goal."
+        yield _comparison(proposal, cluster)
+    if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
+        yield f"These tests have failed: {joined(failed)}."
+
+
+def _comparison(proposal: Proposal, cluster: Alternative) -> str:
+    prices, able = proposal.prices, (each for each in proposal.alternatives if not each.misses)
+    best = min((cluster, *able), key=lambda each: each.with_work(prices))
+    if best == cluster:
+        return "With wages counted, it is the cheapest of the alternatives that meet your goals."
+    theirs, ours = (money(proposal, each.with_work(prices)) for each in (best, cluster))
+    return (
+        f"But consider the alternative “{best.name}”, which also meets your goals. With wages of "
+        f"{money(proposal, prices.hour)} an hour, it costs {theirs} a month, against {ours} for this design."
+    )
+
+
+def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[tuple[str, str, str, str]]:
+    answers, misses = proposal.answers, dict(cluster.misses)
+    unset = {"downtime": answers.downtime_s == LASTING, "budget": not answers.budget}
+    for key, (goal, wanted, reached, met) in _goals(subject, proposal, cluster).items():
+        if unset.get(key):
+            yield goal, "no goal", reached, ""
+        elif key == "budget" and answers.budget and answers.budget.currency not in ("", proposal.prices.currency):
+            yield goal, wanted, reached, "not compared"
+        else:
+            assumed = "" if key in answers.given else " (assumed)"
+            yield goal, wanted + assumed, reached, MET if met and key not in misses else MISSED
+
+
+def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[str, Goal]:
+    """Return by question: the goal, what is wanted, what is reached, and whether the file as it stands allows it."""
+    answers, one = proposal.answers, worst(subject.servers)
+    needed, capacity = proposal.load.planned_per_s, capacity_per_s(cluster)
+    lost = "that server's uploads" if answers.has_uploads and not subject.folders else lost_words(one).lower()
+    tolerable = lost == "none" or (answers.loss is Loss.SECONDS and one.noticed_s < LASTING and "uploads" not in lost)
+    places = {
+        SecondPlace.NONE: "none",
+        SecondPlace.BACKUPS: "off-site backups",
+        SecondPlace.STANDBY: "a standby site",
+    }
+    has = SecondPlace.STANDBY if subject.spec.sites else SecondPlace.BACKUPS if subject.offsite else SecondPlace.NONE
+    enough = list(places).index(has) >= list(places).index(answers.second_place)
+    yearly = (
+        f"about {amount(cluster.downtime_s)}, counting power and network failures"
+        if cluster.downtime_s < LASTING
+        else "depends on repairs"
+    )
+    return {
+        "outage": (
+            "Outage when a server fails",
+            f"up to {in_words(answers, 'outage')}",
+            outage_length(one.noticed_s),
+            one.noticed_s <= answers.outage_s,
+        ),
+        "loss": (
+            "Data lost when a server fails",
+            "a few seconds" if answers.loss is Loss.SECONDS else "none",
+            lost,
+            tolerable,
+        ),
+        "downtime": (
+            "Downtime in a year",
+            in_words(answers, "downtime"),
+            yearly,
+            cluster.downtime_s <= answers.downtime_s,
+        ),
+        "traffic": (
+            "Next year's peak load",
+            f"{rounded(needed)} requests a second",
+            f"about {rounded(capacity)}",
+            capacity >= needed,
+        ),
+        "second_place": (
+            FIRE,
+            places[answers.second_place],
+            places[has] if has is not SecondPlace.NONE else "not set up",
+            enough,
+        ),
+        "budget": ("Cost a month", f"up to {answers.budget}", money(proposal, cluster.monthly), True),
+    }
+
+
+def _open_questions(subject: Subject) -> Iterator[str]:
+    spec, proposal = subject.spec, subject.proposal
+    if proposal and proposal.answers.has_uploads and not subject.folders:
+        yield "**Where do the uploads go?** Until the cluster file names their folder, they are lost with a server."
+    if not subject.offsite and (subject.databases or subject.folders):
+        risk = "there is no copy outside the cluster" if spec.sites else "one fire can destroy all data"
+        yield f"**Where do off-site backups go?** Until the cluster file names a storage service, {risk}."
+    if not subject.alerts_somebody:
+        yield "**Who gets the alerts?** Nobody does yet, so a failed server can go unnoticed."
+    if len(spec.hosts) > 1 and all(host.zone == host.name for host in spec.hosts):
+        yield "**Are the servers independent?** Virtual machines on one computer fail together, like a single server."
+    if proposal and proposal.answers.hosting is not Hosting.OWN and spec.entry.vip:
+        yield (
+            "**Which load balancer?** The cluster file uses a floating address, which few providers allow. Their "
+            "load balancer is in the price, but it reacts more slowly than the times above assume."
+        )
+    if spec.sites:
+        yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
+    if not proposal:
+        yield "**What are the goals?** With the answers to `holdfast init`, this document also covers load and costs."
