@@ -1,8 +1,9 @@
 """The questions of `holdfast init` on a terminal."""
 
 import sys
+from textwrap import fill
 
-from holdfast.cli.terminal import complain, say
+from holdfast.cli.terminal import complain, say, talk
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.questions import QUESTIONS, checked, in_words, understood
 from holdfast.model.errors import StoppedError
@@ -21,7 +22,8 @@ def interview(given: dict[str, str]) -> Answers:
     say(_HOW)
     while index < len(keys):
         key = keys[index]
-        say(f"\n{index + 1}/{len(keys)} {QUESTIONS[key].text}\n  For example: {QUESTIONS[key].examples}")
+        say(f"\n{index + 1}/{len(keys)} {QUESTIONS[key].text}")
+        say(fill(f"For example: {QUESTIONS[key].examples}", talk.width, initial_indent="  ", subsequent_indent="  "))
         text = _typed(f"  {key} [{in_words(understood(given), key)}]: ")
         if text.lower() == BACK:
             index = max(0, index - 1)

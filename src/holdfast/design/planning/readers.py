@@ -22,7 +22,7 @@ from holdfast.model.words import WordError, shown
 
 MOST_SERVERS = 30
 _COUNTED = {
-    Counted.VISITS: "visits?|visitors?|users|sessions|people|logins",
+    Counted.VISITS: "visits?|(?:unique |active )?(?:visitors?|users)|customers|employees|sessions|people|logins",
     Counted.ORDERS: "orders?|bookings?|sales",
     Counted.PAGES: "pages?|(?:page ?)?views",
     Counted.REQUESTS: "requests?|reqs?|(?:api )?calls",
@@ -34,18 +34,18 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 def business(text: str) -> Business:
     """Read what the application is for."""
     words = {
-        Business.SHOP: "(web|online)?shop|store|e-?commerce|tickets?|ticketing",
-        Business.RECORDS: "records?|clinics?|hospitals?|patients?|erp|accounting",
+        Business.SHOP: "(web|online)?shop|store|e-?commerce|tickets?|ticketing|bookings?",
+        Business.RECORDS: "records?|clinics?|hospitals?|patients?|documents?|crm|erp|accounting",
         Business.ASSOCIATION: "association|club|charity",
-        Business.SERVICE: "service|api|saas|app|platform|portal|tool",
-        Business.SITE: "(web)?site|blog|news(paper)?|magazine|intranet|wiki|homepage",
+        Business.SERVICE: "service|api|saas|app|platform|portal|game|school|tool",
+        Business.SITE: "(web)?site|blog|news(paper)?|magazine|intranet|wiki|forum|homepage",
     }
     return choice(text, words, (Business.SERVICE, Business.SITE))
 
 
 def software(text: str) -> known.Software:
     """Read what the application is built with."""
-    general = (known.WORDPRESS, known.PHP, known.CONTAINER, known.PACKAGE, known.OTHER)
+    general = (known.WORDPRESS, known.PHP, known.CONTAINER, known.PACKAGE, known.BOUGHT, known.OTHER)
     return choice(text, {each: each.words for each in known.SOFTWARE}, general)
 
 
@@ -120,7 +120,7 @@ def loss(text: str) -> Loss:
     """Read what may be lost. Whoever can spare minutes or hours can spare seconds."""
     words = {
         Loss.NEVER: r"never|(no|nothing)\b.* ever",
-        Loss.NONE: r"none|nothing|(zero|^0(?![.,0-9]))( ?\w+)?|no (data|orders?|records?|loss)",
+        Loss.NONE: r"^no$|none|nothing|(zero|^0(?![.,0-9]))( ?\w+)?|no (data|orders?|records?|loss)",
         Loss.SECONDS: "seconds?|minutes?|hours?|days?|[1-9][0-9]* ?(s|m|min|h|d)",
     }
     return choice(text, words, (Loss.NONE,) if "ever" in text else ())
@@ -129,7 +129,7 @@ def loss(text: str) -> Loss:
 def staff(text: str) -> Staff:
     """Read who looks after the servers."""
     words = {
-        Staff.TEAM: "^team$|(it|ops|operations|sre) (team|department)|on.?call|24/7",
+        Staff.TEAM: "^(a )?team$|(it|ops|operations|sre) (team|department)|on.?call|24/7",
         Staff.NOBODY: "nobody|no.?one|none|no (admin(istrator)?|it|staff)",
         Staff.ADMINISTRATOR: "(sys)?admin(istrator)?s?|agency|contractor|freelancer|devops",
         Staff.DEVELOPER: "developers?|development|devs?|programmers?|engineers?",
@@ -142,7 +142,7 @@ def hosting(text: str) -> Hosting:
     words = {
         Hosting.HYPERSCALER: "hyperscaler|aws|amazon|ec2|azure|google|gcp",
         Hosting.RENTED: "rent(ed)?|vps|hetzner|ovh|ionos|netcup|strato|scaleway|digital ?ocean|linode|vultr",
-        Hosting.OWN: "own|on.?prem(ises?)?|colo(cation)?|data ?cent(re|er)s?|server room|vmware|proxmox",
+        Hosting.OWN: "own|in.?house|office|on.?prem(ises?)?|colo(cation)?|data ?cent(re|er)s?|server room|vmware|proxmox",
     }
     return choice(text, words, (Hosting.RENTED, Hosting.OWN))
 

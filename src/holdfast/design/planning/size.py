@@ -27,7 +27,8 @@ FULL = 0.7
 DATABASE_SHARE = 0.2
 # Disks are planned further ahead than processors: servers are easier to add than data is to move.
 YEARS = 3
-SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB, LARGEST_DISK_GB = 2.0, 20, 8, 10, 16_000
+SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB = 2.0, 20, 8, 10
+LEAST_DISK_GB, LARGEST_DISK_GB = 40, 16_000
 # The share of the data that is best kept in memory, and the most that is worth it.
 HOT, MOST_HOT_GB = 0.1, 48
 # Multiples of the data: with its log and with indexes being rebuilt; and two weeks of compressed backups.
@@ -114,8 +115,9 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             ("memory", _shares(memory)),
             ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}"),
         )
+        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()), 20))
         capacity_per_s = load.planned_per_s * server.processors / busy if busy else inf
-        found.append(Size(len(alike), role, server, _up(sum(disk.values()), 20), capacity_per_s, reasons))
+        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons))
     return tuple(found)
 
 

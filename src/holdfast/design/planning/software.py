@@ -58,13 +58,13 @@ class Software:
 
 DEFAULT_DATABASE = Database(
     "PostgreSQL",
-    "postgresql|postgres|pg|postgis",
+    "postgresql|postgres?|pg|postgis",
     "postgres",
     "parameters: {{shared_buffers: {}MB}}",
     sync_replicas=True,
     early_failover=True,
 )
-MYSQL = Database("MySQL/MariaDB", "mysql|mariadb|percona", "galera", "buffer_pool: {}mb")
+MYSQL = Database("MySQL/MariaDB", "my ?sql|maria ?db|percona", "galera", "buffer_pool: {}mb")
 MYSQL_ADVICE = "The database will be MariaDB with Galera, which differs a little from MySQL. Try an import early."
 NO_DATABASE = Database("none", "none|no database|^no$")
 EXTERNAL = Database("external", "external")
@@ -76,7 +76,9 @@ DATABASES = (
     Database("SQL Server", "(ms ?)?sql ?server|ms ?sql", instead="an Always On availability group"),
     Database("MongoDB", "mongo(db)?", instead="a MongoDB replica set"),
     SQLITE,
-    Database("another database", "(an)?other|db2|firebird|cassandra|dynamodb", instead="its maker's replication"),
+    Database(
+        "another database", "(an)?other|access|db2|firebird|cassandra|dynamodb", instead="its maker's replication"
+    ),
     EXTERNAL,
     NO_DATABASE,
 )
@@ -93,11 +95,17 @@ PHP = Software(
 CONTAINER = Software(
     "a container", "containers?|docker|podman", 50, DEFAULT_DATABASE, "source: app, image: Containerfile"
 )
-PACKAGE = Software("a Debian package", "package", 50, DEFAULT_DATABASE, "package: NAME, command: NAME")
+PACKAGE = Software(
+    "a Debian package", "(debian|deb|apt) package", 50, DEFAULT_DATABASE, "package: NAME, command: NAME"
+)
 WINDOWS = Software("a Windows program", r"windows|iis|(asp)?\.net framework", 50, DEFAULT_DATABASE, tried=False)
 OTHER = Software(
-    "another program", "(an)?other|python|flask|fastapi|go|golang|rust|elixir|static", 30, DEFAULT_DATABASE
+    "another program",
+    "(an)?other|custom|odoo|python|flask|fastapi|go|golang|rust|elixir|static",
+    30,
+    DEFAULT_DATABASE,
 )
+BOUGHT = Software("a vendor's package", "vendor|package|bought", 100, DEFAULT_DATABASE, worker_gb=1.0)
 UNKNOWN = Software("unknown software", "unknown", 50, DEFAULT_DATABASE)
 SOFTWARE = (
     WOOCOMMERCE,
@@ -112,15 +120,17 @@ SOFTWARE = (
     Software("Rails", "rails|ruby", 80, DEFAULT_DATABASE, CONTAINER.start, 0.75, tried=False),
     Software(
         "Node.js",
-        r"(node|next)(\.?js)?|express|typescript",
+        r"(node|next)(\.?js)?|express|typescript|javascript",
         20,
         DEFAULT_DATABASE,
         "source: app, command: node server.js",
     ),
     Software("Java", "java|spring|tomcat|kotlin", 30, DEFAULT_DATABASE, CONTAINER.start, 1.0, tried=False),
     WINDOWS,
+    Software(".NET Core", r"(asp\.|\.|dot)net ?(core|[5-9]|10)", 20, DEFAULT_DATABASE, CONTAINER.start, tried=False),
     PHP,
     CONTAINER,
     PACKAGE,
+    BOUGHT,
     OTHER,
 )

@@ -98,12 +98,17 @@ def per(text: str) -> tuple[str, float]:
 
 def factor(text: str) -> float:
     """Return how many times as much: 3, x10, twice, 20 % more."""
-    for words, value in {"no|none|(the )?same": 1.0, "twice|doubles?": 2.0, "triples?": 3.0, "tenfold": 10.0}.items():
+    for words, value in {
+        "no|none|flat|(the )?same": 1.0,
+        "twice|doubles?|doubling": 2.0,
+        "triples?": 3.0,
+        "tenfold": 10.0,
+    }.items():
         if re.fullmatch(f"({words})( as (many|much))?", text):
             return value
     if found := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
         share = number(found[2]) / 100
-        if share >= 1 and not (found[1] or found[3]):
+        if share > 1 and not (found[1] or found[3]):
             raise WordError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
     if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?(?: as (?:many|much))?", _in_digits(text)):

@@ -14,7 +14,7 @@ from holdfast.model.spec import Spec
 from holdfast.model.storage import backup_options
 
 # From here on, a page cache saves whole servers, and object storage is much cheaper than five copies on SSD.
-MANY_PROCESSORS, MANY_UPLOADS_GB = 8, 500
+MANY_PROCESSORS, MUCH_DATA_GB = 8, 500
 
 
 def unsupported(answers: Answers) -> Iterator[Refusal]:
@@ -130,7 +130,9 @@ def savings(found: Proposal) -> Iterator[str]:
     answers, large = found.answers, processors(found.answers, found.load) > MANY_PROCESSORS
     if large and answers.software.hosted:
         yield "A page cache or CDN in front may allow much smaller servers: here PHP builds every page anew."
-    if found.load.uploads_gb > MANY_UPLOADS_GB:
+    if answers.hosting is not Hosting.OWN and found.load.data_gb > max(4 * answers.data_gb, MUCH_DATA_GB):
+        yield f"Disks and memory are for the data of {YEARS} years. Rent less at first, and enlarge them as it grows."
+    if found.load.uploads_gb > MUCH_DATA_GB:
         yield "So many uploads are much cheaper in object storage, if the application can use it (`uploads: none`)."
     if answers.hosting is Hosting.HYPERSCALER and found.prices.hyperscaler > 1:
         yield "The same servers cost less at a hosting company (`hosting: rented`)."
@@ -191,6 +193,8 @@ def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
 def _about_software(answers: Answers) -> Iterator[str]:
     if answers.software is software.UNKNOWN:
         yield "Find out what the application is built with. It must run on Linux, and on several servers at once."
+    if answers.software is software.BOUGHT:
+        yield "Ask the vendor whether it supports Debian 13, and several servers at once. If not, this plan is void."
     if "database" not in answers.given and answers.software.folder != "wordpress":
         yield f"Confirm that the application uses {answers.database}: another database changes this plan."
     if answers.database is software.EXTERNAL:
