@@ -9,7 +9,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import APP_PROCESSORS, app_servers, cluster, without_holdfast
-from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
+from holdfast.design.planning.answers import Answers, Hosting, Loss, Money, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, USUAL_RTO_S, Servers, first_file, lab_servers
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Proposal
@@ -41,8 +41,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     chosen = usual[0] if answers.servers >= FEWEST else min(usual, key=lambda each: _rank(each.weighed, prices))
     others, no_standby = [each.weighed for each in usual], ""
     try:
-        standby = 1 if processors(answers, load_of(answers)) <= STANDBY_PROCESSORS else FEWEST
-        two_sites = _candidate(answers, prices, lab_servers(len(chosen.servers.hosts), standby))
+        two_sites = _candidate(answers, prices, lab_servers(len(chosen.servers.hosts), _standby(answers)))
     except SpecError as error:
         no_standby = "; ".join(each.message for each in error.problems)
     else:
@@ -75,6 +74,12 @@ def _counts(answers: Answers) -> list[int]:
     if processors(answers, load_of(answers)) > APP_PROCESSORS:
         counts.append(FEWEST * answers.database.in_cluster + app_servers(answers))
     return [each for each in dict.fromkeys(counts) if each >= FEWEST]
+
+
+def _standby(answers: Answers) -> int:
+    """Return the number of servers at a second site. One alone would have no replica for a commit to wait for."""
+    small = processors(answers, load_of(answers)) <= STANDBY_PROCESSORS
+    return 1 if small and answers.loss is not Loss.NEVER else FEWEST
 
 
 def _candidate(answers: Answers, prices: Prices, servers: Servers, in_lab: bool = True) -> _Candidate:

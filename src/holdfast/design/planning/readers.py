@@ -142,7 +142,7 @@ def hosting(text: str) -> Hosting:
     words = {
         Hosting.HYPERSCALER: "hyperscaler|aws|amazon|ec2|azure|google|gcp",
         Hosting.RENTED: "rent(ed)?|vps|hetzner|ovh|ionos|netcup|strato|scaleway|digital ?ocean|linode|vultr",
-        Hosting.OWN: "own|in.?house|office|on.?prem(ises?)?|colo(cation)?|data ?cent(re|er)s?|server room|vmware|proxmox",
+        Hosting.OWN: "own|in.?house|office|on.?prem(ises?)?|colo(cation)?|data ?cent(re|er)s?|room|vmware|proxmox",
     }
     return choice(text, words, (Hosting.RENTED, Hosting.OWN))
 
