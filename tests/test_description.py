@@ -59,6 +59,7 @@ FILES = {
     "zoned": file_of(ZONED),
     "lossy": file_of(more="promises: {durability: performance, rpo: 5s}"),
     "no address": file_of(edge=""),
+    "provider": file_of(edge="vip: 203.0.113.7, announce: {command: move, dry_run: look}"),
     "balancer": file_of(edge="trusted_proxies: [10.5.0.9]", database="early_failover: true"),
     "galera": file_of(database="engine: galera", app=WITH_FILES, uploads="kind: files", backup=S3),
     "arbitrator": file_of(database="engine: galera, arbitrator: c"),
@@ -127,7 +128,7 @@ def test_the_first_pages_say_what_the_model_says_of_one_server(name: str) -> Non
     assert ("take over automatically" in text) is (inf not in model.values())
     assert ("single point of failure" in text) is (inf in model.values())
     told = []
-    for event, noticed, _, recovery in rows(text, "Any one server fails|Server .* fails"):
+    for event, noticed, _, recovery in rows(text, "Any one server fails.*|Server .* fails"):
         hosts = re.findall(r"\b[a-e]\b", event) or list(model)
         assert claimed_s(noticed) == max(model[host] for host in hosts)
         assert {model[host] < inf for host in hosts} == {recovery == "Automatic"}
@@ -156,8 +157,8 @@ def test_the_chapter_has_every_single_failure_with_its_time(name: str) -> None:
 @pytest.mark.parametrize("name", FILES)
 def test_the_picture_has_few_boxes_and_shows_a_missing_backup(name: str) -> None:
     boxes = re.findall('class="(there|missing)"', overview_svg(subject(name)))
-    assert 4 <= len(boxes) <= 8
-    assert ("missing" in boxes) is ("s3:" not in FILES[name])
+    assert 3 <= len(boxes) <= 8
+    assert ("missing" in boxes) is ("s3:" not in FILES[name] and name != "no database")
 
 
 @pytest.mark.parametrize(
@@ -262,6 +263,11 @@ def test_what_a_cluster_lacks_is_not_recommended() -> None:
     assert not re.search("holdfast (logs|restore|backup|site)", document("no backups"))
 
 
+def test_a_database_elsewhere_is_not_vouched_for() -> None:
+    text = document("no database", "{database: external, uploads: none}").partition("## 1.")[0]
+    assert "no figure here includes its failures" in text
+
+
 def test_an_arbitrator_is_no_copy() -> None:
     assert "2 live copies" in overview_svg(subject("arbitrator"))
 
@@ -269,6 +275,13 @@ def test_an_arbitrator_is_no_copy() -> None:
 def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
     _, lost, recovery = row(document("sites"), "Site north is cut off.*")
     assert ("last seconds" in lost, "Somebody decides" in recovery) == (True, True)
+
+
+def test_what_others_must_do_in_a_failover_is_named() -> None:
+    assert "somebody must change DNS by hand" in document("sites")
+    text = document("provider", "hosting: rented")
+    assert "provider needs to move the address comes on top" in text
+    assert "Which load balancer?" not in text
 
 
 # Evidence
@@ -287,6 +300,10 @@ def served(per_s: float) -> Any:
 def test_what_was_never_tried_says_so() -> None:
     found = rows(document("usual"), "Server failure|Other drills|Load|Restore|Security audit")
     assert [cells[2].startswith("Never tried") for cells in found] == [True] * 5
+
+
+def test_a_run_that_broke_off_is_not_hidden() -> None:
+    assert row(document("usual", "", ran("load", {}, result="failed: no")), "Load")[2] == "inconclusive"
 
 
 def test_a_broken_drill_is_on_the_first_pages() -> None:

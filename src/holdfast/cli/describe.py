@@ -51,8 +51,8 @@ def describe(
 
 def _subject(file: Path, named: Path | None) -> Subject:
     design, answers, past = open_design(file), load_answers(file, named), tuple(records(file))
-    proposal = assess(answers, load_prices(file), design) if answers else None
     apps = design.spec.of_kind("app")
+    proposal = assess(answers, load_prices(file), design) if answers and apps else None
     # The answers do not say how much of the data belongs to which application.
     moves = {each.name: move_of(each.name, past, answers if len(apps) == 1 else None) for each in apps}
     return Subject(design, weaknesses(file, design.spec), proposal, past, moves)

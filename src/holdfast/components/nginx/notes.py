@@ -12,7 +12,9 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
     options = options_of(layer)
     if options.vip:
         way = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
-        yield Note(Topic.ASSUMPTIONS, "The network lets an address move between servers (VRRP). Most clouds do not.")
+        network = "The network lets an address move between servers (VRRP). Most clouds do not."
+        provider = "Your provider moves the address when asked. Add the time that it takes to every failover."
+        yield Note(Topic.ASSUMPTIONS, provider if options.moved_by_provider else network)
     elif options.balanced:
         way = "Visitors arrive through a load balancer, which you set up at your provider."
         yield Note(

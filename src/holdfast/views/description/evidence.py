@@ -102,7 +102,7 @@ def _drills(subject: Subject) -> Iterator[Check]:
             yield Check(test, promised, f"{NEVER}: holdfast drill run {name}, in a lab")
     test, promised = "other drills" if named else "drills", "Each drill's own limits on outage and loss"
     if not played:
-        yield Check(test, promised, f"{NEVER}: holdfast prove")
+        yield _unmeasured(subject, test, promised, "prove")
         return
     drill, record = max(played.values(), key=lambda each: (list(RESULTS).index(each[0]["verdict"]), _gap_s(each[0])))
     kept = sum(each["verdict"] == Verdict.KEPT for each, _ in played.values())
@@ -134,7 +134,14 @@ def _load(subject: Subject) -> Iterator[Check]:
             verdict = Verdict.KEPT if least["per_s"] >= needed else Verdict.BROKEN
             yield Check(test, promise, measured, verdict if needed and record.run.lab is False else None, record)
         if not latest:
-            yield Check(test, promise, f"{NEVER}: holdfast load{option}")
+            yield _unmeasured(subject, test, promise, f"load{option}")
+
+
+def _unmeasured(subject: Subject, test: str, promise: str, command: str) -> Check:
+    """Return a test without figures: it was never begun, or it broke off."""
+    if begun := _ranked(each for each in subject.records if each.run.command == command and not each.figures):
+        return Check(test, promise, f"No result: see holdfast history {begun[-1].run.id}", Verdict.UNKNOWN, begun[-1])
+    return Check(test, promise, f"{NEVER}: holdfast {command}")
 
 
 def _restores(subject: Subject) -> Iterator[Check]:
@@ -164,7 +171,7 @@ def _restores(subject: Subject) -> Iterator[Check]:
 def _audit(subject: Subject) -> Check:
     test, promise = "security audit", "No finding above low"
     if not (found := _with(subject, "findings")):
-        return Check(test, promise, f"{NEVER}: holdfast audit")
+        return _unmeasured(subject, test, promise, "audit")
     findings, unknown = found[-1].figures["findings"], found[-1].figures["unknown"]
     serious = sum(Severity[each["severity"].upper()] > Severity.LOW for each in findings)
     measured = (

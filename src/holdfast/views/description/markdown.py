@@ -132,6 +132,9 @@ def _moves(subject: Subject) -> Iterator[str]:
 def _risks(subject: Subject) -> Iterator[str]:
     yield from (f"{capital(each.what)}. Remedy: {each.remedy}." for each in subject.findings)
     yield from subject.notes(Topic.RISKS)
+    if subject.spec.sites:
+        yield "If a site is declared lost but still runs out of reach, whatever visitors save there is lost."
+        yield "While there are two sites, servers can be replaced, but not added or removed."
     yield "Spare servers do not help against a bug in the application, or against an attack that floods the network."
     yield "Holdfast is young. Its failure times were measured on lab machines, and yours may differ."
 

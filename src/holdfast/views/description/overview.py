@@ -85,7 +85,7 @@ def _outside(subject: Subject) -> Iterator[Card]:
         )
     if subject.offsite and subject.backup:
         yield Card("Off-site backup", subject.offsite[0], f"last {subject.backup.keep[:-1]} days")
-    else:
+    elif subject.databases or subject.folders:
         yield Card("Off-site backup", "not set up", missing=True)
 
 

@@ -25,16 +25,18 @@ class Situation(NamedTuple):
 
 def situations(subject: Subject) -> Iterator[Situation]:
     """Yield what an owner asks about, from the likely to the rare."""
+    where = f" in {subject.spec.site.name}" if subject.spec.site else ""
     for costs in _by_recovery(subject.servers):
         names = joined([each.failure.name for each in costs], "or")
         yield _situation(
-            "Any one server fails" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails", costs
+            f"Any one server fails{where}" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails",
+            costs,
         )
     for costs in _by_recovery(subject.zones):
         yield _situation(f"All of {joined([each.failure.name for each in costs], 'or')} fails", costs)
     for costs in _by_recovery(subject.pairs):
-        some = f"Two servers fail at once ({len(costs)} of the {len(subject.pairs)} possible pairs)"
-        yield _situation("Any two servers fail at once" if len(costs) == len(subject.pairs) else some, costs)
+        some = f"Two servers fail at once{where} ({len(costs)} of the {len(subject.pairs)} possible pairs)"
+        yield _situation(f"Any two servers fail at once{where}" if len(costs) == len(subject.pairs) else some, costs)
     if subject.databases or subject.folders:
         yield _mistake(subject)
     yield from _site(subject)
@@ -83,8 +85,11 @@ def _site(subject: Subject) -> Iterator[Situation]:
             f"Site {main} is cut off or destroyed",
             f"Nothing works until {standby} has taken over and visitors are directed there",
             f"Changes that had not reached {standby}, usually the last seconds",
-            "Somebody decides to switch, and gives one command",
+            "Somebody decides to switch, and gives one command"
+            + ("" if subject.spec.entry.announce else "; then DNS must change"),
         )
+        restart = f"Nothing, unless all of {main} restarts meanwhile: it then waits for a person"
+        yield Situation(f"Site {standby} fails", restart, "None", "It catches up when it is back")
     else:
         event = "All servers lose power or network"
         yield Situation(
@@ -97,10 +102,14 @@ def total_loss(subject: Subject) -> Situation:
     """Return what is left when no server is."""
     event = "Both sites are destroyed" if subject.spec.sites else "A fire destroys all servers"
     noticed = "The service is unreachable until it is rebuilt"
+    if not (subject.databases or subject.folders):
+        return Situation(event, noticed, "Whatever the application kept on disk", "Somebody sets up new servers")
     if not subject.offsite:
         return Situation(event, noticed, "Everything on the servers", "None: there is no off-site backup")
     recent = {"the database's last minute": subject.databases, "the last hour of uploads": subject.folders}
-    lost = joined([words for words, there in recent.items() if there]) or "whatever the application kept on disk"
+    lost = joined([words for words, there in recent.items() if there])
+    if subject.spec.sites:
+        lost += f", if {subject.spec.sites[0].name} was in charge"
     return Situation(event, noticed, capital(lost), "Somebody restores the off-site backup to new servers")
 
 
@@ -150,6 +159,12 @@ def backups(subject: Subject) -> Iterator[str]:
         lines.append(
             f"The database is backed up daily at {subject.backup.schedule} UTC, and its changes twice a minute. It "
             f"can be restored to any moment of the last {subject.backup.keep[:-1]} days. A trial restore runs weekly."
+        )
+    if subject.spec.sites:
+        standby = subject.spec.sites[-1].name
+        lines.append(
+            f"Site {standby} has no copy of these backups. It makes its own only while it is in charge, and keeps "
+            "them on its own servers. After a switch, only those can be restored."
         )
     yield bullets(map(plain, (*lines, *uploads_words(subject), *subject.notes(Topic.BACKUPS))))
     if not subject.offsite:

@@ -6,7 +6,7 @@ from urllib.parse import quote
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.questions import in_words
-from holdfast.design.planning.software import OTHER, UNKNOWN
+from holdfast.design.planning.software import EXTERNAL, OTHER, UNKNOWN
 from holdfast.design.planning.units import amount, rounded
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import LASTING
@@ -35,6 +35,7 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
         yield f"**The cost.** {' '.join(_cost(subject, proposal, proposal.cluster))}"
     if proposal:
         yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
+        yield bullets(prose(f"{capital(each.because)}. {each.instead}") for each in proposal.refusals)
     if picture:
         yield f"![From visitors to their data and its backups]({quote(picture)})"
     if proposal and proposal.cluster:
@@ -63,15 +64,20 @@ def _scenario(proposal: Proposal) -> str:
 
 def _design(subject: Subject) -> Iterator[str]:
     spec = subject.spec
-    standby = f", plus {len(spec.other.hosts)} at a standby site" if spec.other else ""
+    standby = f" at its main site, and {len(spec.other.hosts)} at a standby site" if spec.other else ""
     yield f"The cluster has {counted(len(spec.hosts), 'server')}{standby}."
     if fatal := [each for each in subject.servers if each.noticed_s == LASTING]:
         names = joined([each.failure.name for each in fatal], "or")
-        yield f"It has a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
+        yield f"There is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
     else:
         longest_s = worst(subject.servers).noticed_s
         within = f" within {longest_s:g} s" if longest_s else ""
-        yield f"If any one fails, the others take over automatically{within}."
+        where = " at the main site" if spec.other else ""
+        yield f"If any one fails{where}, the others take over automatically{within}."
+        if spec.entry.vip and spec.entry.moved_by_provider:
+            yield "The time that your provider needs to move the address comes on top."
+    if subject.proposal and subject.proposal.answers.database is EXTERNAL:
+        yield "Your database stays outside it: no figure here includes its failures, backups or costs."
     if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:
         yield from uploads_words(subject)
 
@@ -83,7 +89,8 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
 
 
 def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
-    yield from (f"This design does not fit, because {each.because}. {each.instead}" for each in proposal.refusals)
+    if proposal.refusals:
+        yield "This design does not fit your needs."
     if (cluster := proposal.cluster) and not proposal.refusals:
         missed = [goal for goal, *_, met in _goal_rows(subject, proposal, cluster) if met == MISSED]
         if missed == [FIRE]:
@@ -104,7 +111,7 @@ def _comparison(proposal: Proposal, cluster: Alternative) -> str:
         return "With wages counted, it is the cheapest of the alternatives that meet your goals."
     theirs, ours = (money(proposal, each.with_work(prices)) for each in (best, cluster))
     return (
-        f"But consider the alternative “{best.name}”, which also meets your goals. With wages of "
+        f"But consider the alternative “{best.name}”, which meets your goals. With wages of "
         f"{money(proposal, prices.hour)} an hour, it costs {theirs} a month, against {ours} for this design."
     )
 
@@ -135,6 +142,10 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
     }
     has = SecondPlace.STANDBY if subject.spec.sites else SecondPlace.BACKUPS if subject.offsite else SecondPlace.NONE
     enough = list(places).index(has) >= list(places).index(answers.second_place)
+    if not (subject.databases or subject.folders or answers.has_uploads or subject.spec.sites):
+        reached, enough = "no data in the cluster", answers.second_place is not SecondPlace.STANDBY
+    else:
+        reached = places[has] if has is not SecondPlace.NONE else "not set up"
     yearly = (
         f"about {amount(cluster.downtime_s)}, counting power and network failures"
         if cluster.downtime_s < LASTING
@@ -168,7 +179,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         "second_place": (
             FIRE,
             places[answers.second_place],
-            places[has] if has is not SecondPlace.NONE else "not set up",
+            reached,
             enough,
         ),
         "budget": ("Cost a month", f"up to {answers.budget}", money(proposal, cluster.monthly), True),
@@ -186,12 +197,19 @@ def _open_questions(subject: Subject) -> Iterator[str]:
         yield "**Who gets the alerts?** Nobody does yet, so a failed server can go unnoticed."
     if len(spec.hosts) > 1 and all(host.zone == host.name for host in spec.hosts):
         yield "**Are the servers independent?** Virtual machines on one computer fail together, like a single server."
-    if proposal and proposal.answers.hosting is not Hosting.OWN and spec.entry.vip:
+    if (
+        proposal
+        and proposal.answers.hosting is not Hosting.OWN
+        and spec.entry.vip
+        and not spec.entry.moved_by_provider
+    ):
         yield (
             "**Which load balancer?** The cluster file uses a floating address, which few providers allow. Their "
             "load balancer is in the price, but it reacts more slowly than the times above assume."
         )
     if spec.sites:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
-    if not proposal:
+    if spec.sites and not spec.entry.announce:
+        yield "**How do visitors find the standby site?** If the main site is lost, somebody must change DNS by hand."
+    if not proposal and spec.of_kind("app"):
         yield "**What are the goals?** With the answers to `holdfast init`, this document also covers load and costs."
