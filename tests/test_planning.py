@@ -87,6 +87,7 @@ def test_two_places_are_offered_if_every_layer_can_follow(desk: Desk) -> None:
     can = all(registry()[each.engine].two_sites for each in load(FILE).layers.values())
     assert play(desk, "payroll")[0] == (Exit.OK if can else Exit.UNFIT)
     assert bool(load(FILE).sites) == can
+    assert desk.holdfast("check")[0] == Exit.OK
 
 
 @pytest.mark.slow

@@ -1,8 +1,12 @@
 # The records of a clinic: nothing may get lost, and nobody may wait for long.
 business: records
-traffic: 300 visits a day
-peak: 1.5
-data: 500 GB
-data_growth: 150 GB a year
-outage: 5 minutes
+software: Java
+database: PostgreSQL
+traffic: 300 users a day
+data: 100 GB
+uploads: 200 GB of scans
+outage: 10 seconds
 loss: never
+staff: an administrator
+hosting: own servers
+logs: 10 years

@@ -1,7 +1,10 @@
 # The web site of a company, and its intranet.
 business: site
-traffic: 2000 visits a day
-peak: 5
-data: 20 GB
-data_growth: 5 GB a year
-outage: 8h
+software: WordPress
+traffic: 60,000 visits a month
+peak: 5 times
+data: 2 GB
+uploads: 20 GB
+outage: 1 minute
+staff: an agency
+hosting: rented

@@ -1,9 +1,15 @@
-# Software that 3,000 customers work with all day, in the same hours.
+# Software that customers work with all day, in the same hours.
 business: service
-traffic: 3000 visits a day
-peak: 1.5
+software: Node.js
+database: PostgreSQL
+traffic: 50 requests a second
+growth: 50 %
 data: 200 GB
 data_growth: 100 GB a year
-outage: 20 minutes
+uploads: none
+outage: 1 minute
+downtime: 99.95 %
+staff: a team on call
+hosting: AWS
 servers: 5
 page_ms: 50

@@ -1,8 +1,13 @@
 # An online shop. Two people look after it.
 business: shop
-traffic: 40000 visits a day
-peak: 3
+software: Django
+database: PostgreSQL
+traffic: 1,200 orders a day
+peak: 3 times
 data: 60 GB
-data_growth: 20 GB a year
-outage: 30 minutes
+uploads: 40 GB
+outage: 1 minute
+staff: two administrators
+hosting: own servers
+budget: 800 EUR a month
 servers: 4

@@ -77,6 +77,7 @@ def first_file(
         reasons=reasons,
         source=(answers.software if answers else UNKNOWN).folder,
         on_apps=f", {_on(apps, names)}" if tiers else "",
+        standby_vip=f", vip: {_LAB_STANDBY}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=rto_s,
         durability=answers.loss.durability if answers else Durability.AVAILABILITY,
         **(_layers(answers, names, databases, apps) if answers else layers),

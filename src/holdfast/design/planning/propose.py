@@ -1,6 +1,7 @@
 """From answers to a proposal: for a cluster that is still to be chosen, or for one that has a file."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from textwrap import wrap
 
@@ -9,7 +10,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import APP_PROCESSORS, app_servers, cluster, without_holdfast
-from holdfast.design.planning.answers import Answers, Hosting, Loss, Money, SecondPlace
+from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, USUAL_RTO_S, Servers, first_file, lab_servers
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Proposal
@@ -17,9 +18,6 @@ from holdfast.design.planning.questions import QUESTIONS, in_words, understood
 from holdfast.design.planning.size import load_of, processors
 from holdfast.design.planning.software import WINDOWS
 from holdfast.model.spec import Spec
-
-# The most work that one standby server is asked to take over.
-STANDBY_PROCESSORS = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +39,9 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
     chosen = usual[0] if answers.servers >= FEWEST else min(usual, key=lambda each: _rank(each.weighed, prices))
     others, no_standby = [each.weighed for each in usual], ""
     try:
-        two_sites = _candidate(answers, prices, lab_servers(len(chosen.servers.hosts), _standby(answers)))
+        two_sites = _with_standby(answers, prices, len(chosen.servers.hosts))
     except SpecError as error:
-        no_standby = "; ".join(each.message for each in error.problems)
+        no_standby = error.problems[0].message
     else:
         others.append(two_sites.weighed)
         chosen = two_sites if answers.second_place is SecondPlace.STANDBY else chosen
@@ -76,10 +74,15 @@ def _counts(answers: Answers) -> list[int]:
     return [each for each in dict.fromkeys(counts) if each >= FEWEST]
 
 
-def _standby(answers: Answers) -> int:
-    """Return the number of servers at a second site. One alone would have no replica for a commit to wait for."""
-    small = processors(answers, load_of(answers)) <= STANDBY_PROCESSORS
-    return 1 if small and answers.loss is not Loss.NEVER else FEWEST
+def _with_standby(answers: Answers, prices: Prices, count: int) -> _Candidate:
+    """Return a cluster with a second site: one server if `check` allows it and one is enough, else three.
+
+    Raises SpecError if it cannot have one.
+    """
+    with suppress(SpecError):
+        if (small := _candidate(answers, prices, lab_servers(count, 1))).weighed:
+            return small
+    return _candidate(answers, prices, lab_servers(count, FEWEST))
 
 
 def _candidate(answers: Answers, prices: Prices, servers: Servers, in_lab: bool = True) -> _Candidate:

@@ -66,7 +66,7 @@ def _to_requests(answers: Answers) -> Iterator[tuple[float, str]]:
 
 def _to_busy_minutes(period_s: float) -> Iterator[tuple[float, str]]:
     if period_s >= DAY_S:
-        yield BUSY_HOUR * 24, "in the busiest hour"
+        yield BUSY_HOUR * 24, f"in the busiest hour ({BUSY_HOUR * 100:.0f} % of the day's traffic)"
     if period_s >= HOUR_S:
         yield BUSY_MINUTES, "in the busiest minutes"
 

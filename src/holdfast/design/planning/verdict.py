@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from math import isinf
 
+from holdfast.components import registry
 from holdfast.design.planning import software
 from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
 from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace
@@ -68,18 +69,25 @@ def refusals(found: Proposal, cheaper: Sequence[str], no_standby: str) -> Iterat
         return
     for key, why in found.cluster.misses:
         if key == "second_place" and no_standby:
-            only_uploads = "layer uploads" in no_standby and ";" not in no_standby
-            yield Refusal(
-                f"you want a standby site, and {no_standby}",
-                "Keep backups in the second place (`second_place: backups`). After a fire you restore them on new "
-                "servers: expect hours to a day of outage, and the loss of the latest changes."
-                + " If there are no uploads, or object storage can keep them, try `uploads: none`."
-                * only_uploads,
-            )
+            yield _no_standby(found.answers, no_standby)
         else:
             yield Refusal(
                 why.replace("it ", f"a {found.cluster.name} ", 1), _remedy(key, found, found.cluster, cheaper)
             )
+
+
+def _no_standby(answers: Answers, fault: str) -> Refusal:
+    instead = (
+        "Keep backups in the second place (`second_place: backups`). After a fire you restore them on new servers: "
+        "expect hours to a day of outage, and the loss of the latest changes."
+    )
+    staying = {name: each.kind for name, each in registry().items() if not each.two_sites}
+    if answers.database.engine in staying:
+        fault = f"it cannot replicate {answers.database} there yet"
+    elif answers.has_uploads and "files" in staying.values():
+        fault = "it cannot replicate uploaded files there yet"
+        instead += " If you have no uploads, or can keep them in object storage, answer `uploads: none`."
+    return Refusal(f"you want a standby site, and {fault}", instead)
 
 
 def _too_large(found: Proposal) -> Refusal:
@@ -181,6 +189,10 @@ def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
     backups = spec.of_kind("backup")
     if backups and not spec.sites and not any(each.elsewhere for it in backups for each in backup_options(it).to):
         yield "A fire would destroy the data and all backups until you add a place outside under `backup.to`."
+    if spec.sites and not spec.entry.announce:
+        yield "After the loss of the main place, DNS must lead visitors to the other one: set up `edge.announce`."
+    if spec.sites:
+        yield "Hosts cannot yet be added to a cluster with two sites, so leave room to grow."
     if answers.loss is Loss.NEVER and answers.second_place is not SecondPlace.NONE:
         yield "No data is lost when a server dies. The loss of the whole place can still cost the latest changes."
     if answers.hosting is not Hosting.OWN:
