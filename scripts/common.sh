@@ -11,7 +11,7 @@ bin=.venv/bin
 # shellcheck disable=SC2034
 pure_pytest=(
     env -u PYTHONDONTWRITEBYTECODE "PYTHONPYCACHEPREFIX=$PWD/.venv/pycache"
-    "$bin/pytest" -q -n 3 --dist worksteal
+    "$bin/pytest" -q -n 4 --dist worksteal
 )
 
 say() { printf '%s\n' "$*" >&2; }

@@ -7,6 +7,8 @@ import pytest
 from clikit import Desk, a_shop, released
 from holdfast.model.errors import Exit
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:

@@ -11,6 +11,8 @@ from clikit import Desk, Settled, a_shop, released
 from holdfast.model.errors import Exit
 from holdfast.runner.onhost import basics, state, storage
 
+pytestmark = pytest.mark.slow
+
 KEY = "HOLDFAST_RECOVERY_KEY"
 
 
@@ -85,7 +87,6 @@ def overtaken(desk: Desk, *words: str) -> None:
     desk.monkeypatch.chdir(desk.folder)
 
 
-@pytest.mark.slow
 def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothing(desk: Desk) -> None:
     overtaken(desk, "release")
     last = json.loads(desk.holdfast("history", "-o", "json")[1])["runs"][-1]
@@ -97,7 +98,6 @@ def test_the_history_has_the_plans_of_others_and_a_stale_folder_overwrites_nothi
     assert desk.machines["a"].kept == kept
 
 
-@pytest.mark.slow
 def test_the_history_has_the_failures_of_others(desk: Desk) -> None:
     desk.machines["a"].unfit = desk.machines["a"].live
     overtaken(desk, "restart", "--timeout", "1")
