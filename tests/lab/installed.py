@@ -10,9 +10,8 @@ from lab.cluster import ROOT, short
 
 def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> str:
     """Run a command in a folder, with further environment variables; return all that it printed."""
-    done = subprocess.run(
-        argv, cwd=folder, env=os.environ | variables, input="", capture_output=True, text=True, timeout=1800
-    )
+    environment = os.environ | {"PYTHONPATH": ""} | variables
+    done = subprocess.run(argv, cwd=folder, env=environment, input="", capture_output=True, text=True, timeout=1800)
     assert done.returncode == expect, f"{argv}: exit code {done.returncode}\n{short(done.stdout)}{short(done.stderr)}"
     return done.stdout + done.stderr
 
