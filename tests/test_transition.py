@@ -61,10 +61,16 @@ def test_a_group_grows_first_and_shrinks_by_minorities(old: str, new: str, dead:
 
 
 @pytest.mark.slow
+def test_a_shared_folder_has_a_fourth_copy_while_it_moves() -> None:
+    phases = way("abc", "bcd", layers=FILES)
+    assert ["".join(layout_of(each.after).copies["uploads"]) for each in phases] == ["abcd", "bcd"]
+    assert obstacles(phases, frozenset()) == ()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "without", "layers", "words"),
     [
-        ("abc", "bcd", "", FILES, "the copies of uploads cannot move: keep them on a, b, c"),
         ("abc", "ABc", "", DATABASE, "one host with each apply"),
         ("a", "A", "", DATABASE, "is on a only: new members would start empty. Give its layer more hosts"),
         ("abc", "def", "abc", DATABASE, "restore a backup"),

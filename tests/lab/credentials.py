@@ -1,11 +1,13 @@
 """Trying what a vault has against the engines of a running cluster, as the thief of a laptop would."""
 
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
 from holdfast.model.member import Member
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
+from lab.figures import Measured
 
 # By engine: the ports that want a certificate, and its purpose.
 DOORS = {
@@ -43,6 +45,18 @@ def opened_by(cluster: LabCluster, values: Mapping[str, str]) -> dict[str, bool]
             said = cluster.inside(member.host, *shell, stdin=values[name], check=False)
             found[f"{member.name} #{number} {name}"] = said == "in\n"
     return found
+
+
+@contextmanager
+def all_replaced(machines: LabCluster, clone: LabCluster, measured: Measured) -> Iterator[None]:
+    """What a clone's vault opens before the block, it opens afterwards with new values, and not with the old ones."""
+    stolen = values_of(clone)
+    doors = opened_by(machines, stolen)
+    assert [name for name, opened in doors.items() if not opened] == []
+    yield
+    assert [name for name, opened in opened_by(machines, stolen).items() if opened] == []
+    assert opened_by(machines, values_of(clone)) == doors
+    measured("old passwords and certificates that were tried and refused", len(doors))
 
 
 def _tries(engine: str, member: Member, address: str) -> Iterator[tuple[str, str]]:

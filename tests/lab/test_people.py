@@ -2,9 +2,7 @@
 
 import shutil
 import time
-from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -13,45 +11,19 @@ import pytest
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import Vault
 from holdfast.wire.client import asyncssh
-from lab.cluster import ROOT, LabCluster, lab_cluster, spec_of
-from lab.credentials import opened_by, values_of
+from lab.cluster import LabCluster, lab_cluster, spec_of
+from lab.credentials import all_replaced, opened_by, values_of
 from lab.figures import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 JOINED_WITHIN_S, COMMAND_S = 300.0, 1500.0
 SHOP = spec_of("people", "10.86.0").replace("  cache: {}", "  cache: {}\n  backup: {}")
-# The engines with secrets that the shop does not have.
-OTHERS = """\
-name: others
-hosts: {a: 10.86.1.11, b: 10.86.1.12, c: 10.86.1.13}
-layers:
-  app: {source: well, command: python3 well.py, files: [uploads]}
-  database: {engine: galera}
-  uploads: {kind: files}
-  backup: {}
-"""
-# Logs in anew each time, as PHP does, with the password that the running application was started with.
-LOGINS = r"""
-while sleep 0.5; do
-    pid=$(systemctl show --property=MainPID --value app.service)
-    export $(tr '\0' '\n' </proc/$pid/environ | grep ^DB_) >/dev/null
-    MYSQL_PWD=$DB_PASSWORD mariadb -h $DB_HOST -P $DB_PORT -u $DB_USER --ssl-ca=$DB_SSL_CA -Ne "SELECT 'in'" 2>&1
-done >/run/logins
-"""
 
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[LabCluster]:
     with lab_cluster(tmp_path / "shop", SHOP) as made:
-        made.holdfast("apply", "-y", timeout_s=COMMAND_S)
-        yield made
-
-
-@pytest.fixture
-def others(tmp_path: Path) -> Iterator[LabCluster]:
-    shutil.copytree(ROOT / "tests/data/well", tmp_path / "well")
-    with lab_cluster(tmp_path, OTHERS) as made:
         made.holdfast("apply", "-y", timeout_s=COMMAND_S)
         yield made
 
@@ -89,18 +61,6 @@ def rotate_until(clone: LabCluster, *signs: str) -> None:
             while sign not in said[-1]:
                 said.append(process.stderr.readline())
                 assert said[-1], "".join(said)
-
-
-@contextmanager
-def all_replaced(machines: LabCluster, clone: LabCluster, measured: Measured) -> Iterator[None]:
-    """What a clone's vault opens before the block, it opens afterwards with new values, and not with the old ones."""
-    stolen = values_of(clone)
-    doors = opened_by(machines, stolen)
-    assert [name for name, opened in doors.items() if not opened] == []
-    yield
-    assert [name for name, opened in opened_by(machines, stolen).items() if opened] == []
-    assert opened_by(machines, values_of(clone)) == doors
-    measured("old passwords and certificates that were tried and refused", len(doors))
 
 
 def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
@@ -149,21 +109,3 @@ def test_a_colleague_joins_and_a_stolen_laptop_opens_nothing_after_a_rotation(
     bob.ready()
     bob.holdfast("plan", "--exit-code")
     assert customers.failed_requests() == {}
-
-
-def test_the_other_engines_take_new_secrets_and_refuse_the_old_ones(others: LabCluster, measured: Measured) -> None:
-    others.inside("c", "tee", "/run/logins.sh", stdin=LOGINS)
-    others.inside("c", "systemd-run", "--unit=logins", "--collect", "sh", "/run/logins.sh")
-    with all_replaced(others, others, measured):
-        assert "not replaced: backup/files" in others.holdfast("rotate", "-y", timeout_s=COMMAND_S).stderr
-    others.inside("c", "systemctl", "stop", "logins")
-    answers = Counter(others.inside("c", "cat", "/run/logins").splitlines())
-    measured("logins to the database", str(dict(answers)))
-    assert answers["in"]
-    assert [each for each in answers if "denied" in each or "certificate" in each] == []
-    # Connections outlive certificates. With a host that starts anew, all others must make new ones.
-    others.power("off", "b")
-    others.power("on", "b")
-    others.ready(within_s=300.0)
-    others.holdfast("backup", "run", "-y")
-    others.holdfast("plan", "--exit-code")

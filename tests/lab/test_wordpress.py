@@ -109,13 +109,15 @@ def test_readers_and_editors_of_wordpress_hardly_notice_that_a_server_dies(
     uploads: dict[str, bytes] = {}
     longest_s, until_s = 0.0, time.monotonic() + UPLOADS_FOR_S
     cut = Thread(target=blog.power, args=("off", writer))
-    with visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
+    with blog.running("load", "-y") as load, visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
         while (begun_s := time.monotonic()) < until_s:
             own = picture(len(uploads))
             uploads[editor.upload(f"{len(uploads)}.png", own)] = own
             longest_s = max(longest_s, time.monotonic() - begun_s)
             if len(uploads) == 5:
+                assert load.poll() is None
                 cut.start()
+        print(load.communicate()[1])
     cut.join()
     failed = answers.total() - answers["HTTP/1.1 200 OK"]
     measured("uploads while a server died", len(uploads))

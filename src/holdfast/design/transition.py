@@ -164,7 +164,6 @@ def obstacles(phases: tuple[Phase, ...], without: frozenset[str]) -> tuple[str, 
     lost = {host.name for host in dead(now, target, without)}
     found = (
         *_too_many_at_once(displaced(now, target), lost),
-        *_fixed_copies(now, target),
         *_last_copies(phases[0], lost),
         *_last_archives(phases, lost),
         *_left_out(phases, without - lost),
@@ -179,17 +178,6 @@ def _too_many_at_once(changed: Mapping[Host, Host], lost: set[str]) -> Iterator[
             f"{_names(away)} would be out of the cluster at once: a host leaves before it joins with another "
             "name or address. Remove dead hosts first, then change one host with each apply"
         )
-
-
-def _fixed_copies(now: Layout, target: Design) -> Iterator[str]:
-    for component, wanted in layout_of(target).copies.items():
-        hosts = now.copies.get(component, ())
-        same = _machines(each for each in now.hosts if each.name in hosts) == _machines(map(target.spec.host, wanted))
-        if hosts and not same and target.components[component].membership.fixed:
-            yield (
-                f"the copies of {component} cannot move: keep them on {_names(hosts)}, at the same addresses. "
-                "holdfast replace puts a new server into the place of one of these"
-            )
 
 
 def _last_copies(first: Phase, lost: set[str]) -> Iterator[str]:
@@ -241,8 +229,7 @@ def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
             yield f"{host} is dead and leaves {names}. Never start it again in this network"
             continue
         leads = any(engines[member.component].leading.roles for member in members)
-        kept = (member for member in members if not engines[member.component].membership.disposable)
-        data = _names(folder for member in kept for folder in data_of(phase.before, member))
+        data = _names(folder for member in members for folder in _left_behind(phase.before, member))
         after = ", after a switchover of whatever it leads" if leads else ""
         yield f"{host} leaves {names}{after}" + (f". Its data stays in {data}" if data else "")
     for old in phase.released:
@@ -250,6 +237,11 @@ def _departures(phase: Phase, without: frozenset[str]) -> Iterator[str]:
             yield f"{old.name} ({old.address}) becomes {new.name} ({new.address}); until then, one host is missing"
         elif old.name not in without:
             yield f"{old.name} ({old.address}) is cleared of Holdfast's services, files and keys"
+
+
+def _left_behind(design: Design, member: Member) -> set[str]:
+    deleted = design.components[member.component].membership.disposable(design.contexts[member])
+    return set(data_of(design, member)).difference(deleted)
 
 
 def _arrivals(phase: Phase) -> Iterator[str]:

@@ -71,19 +71,18 @@ class Leading:
 class Membership:
     """What it takes to add and remove members while the others serve: `holdfast apply`, `holdfast remove`.
 
-    - ``data``: the folders in which a member keeps data. They stay when it leaves, unless they are ``disposable``:
-      of no use outside the group, and in the way when the host joins again.
+    - ``data``: the folders in which a member keeps data. They stay when it leaves.
+    - ``disposable``: the folders that are deleted then: useless outside the group, and in the way if it joins again.
     - ``replicated``: members with data copy it from each other. They join and leave one at a time, while all others
-      are healthy. ``fixed``: the copies cannot move to other hosts.
+      are healthy.
     - ``archives``: the places that keep its history, which no new member gets. One of them must stay.
     - ``expel(context, host)``: the command by which a member makes the group forget a host; it may be repeated.
     - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
     """
 
     data: Callable[[Context], tuple[str, ...]] = lambda _context: ()
-    disposable: bool = False
+    disposable: Callable[[Context], tuple[str, ...]] = lambda _context: ()
     replicated: bool = False
-    fixed: bool = False
     archives: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, _layer: ()
     expel: HostCommand | None = None
     leaves_first: bool = False

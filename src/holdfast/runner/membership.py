@@ -122,7 +122,7 @@ async def _retire(site: Site, phase: Phase, member: Member, reading: Reading, gr
             await let_finish(site, member)
             await take_out(site, member)
         rest = () if member in phase.joining else phase.after.parts.get(member, ())
-        discard = data_of(site.design, member) if engine.membership.disposable else ()
+        discard = engine.membership.disposable(site.design.contexts[member])
         async with servers_drained(site, member) if engine.membership.leaves_first else nullcontext():
             await removal.stop(site, member, [part.name for part in rest if isinstance(part, Unit)], discard)
     if expel and stops_first:

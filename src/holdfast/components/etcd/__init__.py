@@ -19,7 +19,7 @@ component = Component(
     probes=probes,
     membership=Membership(
         data=lambda context: (data_folder(context),),
-        disposable=True,
+        disposable=lambda context: (data_folder(context),),
         replicated=True,
         expel=expel,
     ),

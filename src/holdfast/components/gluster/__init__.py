@@ -1,6 +1,6 @@
 """GlusterFS: a folder that is the same on all hosts of an application, kept by three of them."""
 
-from holdfast.components.gluster.build import build, data, declare, place
+from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.notes import notes
 from holdfast.components.gluster.spec import FolderOptions, check, foresee, outage
@@ -17,8 +17,8 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=data, replicated=True, fixed=True),
     rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
+    membership=Membership(data=data, disposable=lambda _context: (VOLUMES,), replicated=True, expel=expel),
     leading=Leading(irreplaceable=irreplaceable),
     drills=Drills(faults=faults),
 )

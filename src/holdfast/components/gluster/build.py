@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.model.component import Context, Declaration, Offer, Peer
@@ -22,6 +23,8 @@ PACKAGE, MODULES = "gluster_tool", ("__init__", "__main__", "facts", "identity",
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
 COPIES = "/var/lib/files"
+VOLUMES = "/var/lib/glusterd/vols"
+SERVERS = "/etc/glusterfs/holdfast-servers.env"
 PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
 
@@ -63,6 +66,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     keeps = context.host.name in context.layer.hosts
+    facts = File(FACTS, _facts(context))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
@@ -70,7 +74,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # With this file it encrypts what its servers and clients say about volumes, too.
         File("/var/lib/glusterd/secure-access", ""),
         Directory(ROOT),
-        File(FACTS, _facts(context)),
+        replace(facts, unit=SERVER, effect=Effect.RELOAD) if keeps else facts,
         *package(__package__, PACKAGE, MODULES),
         launcher("gluster-tool", f"{PACKAGE} "),
         *(_server() if keeps else ()),
@@ -114,7 +118,9 @@ def _server() -> Iterator[Part]:
 def _mount(context: Context) -> Iterator[Part]:
     own, layer = context.host.name, context.layer
     servers = sorted(layer.hosts, key=lambda name: name != own)
-    text = render(__package__, "mount.service.j2", volume=layer.name, servers=servers, path=mounted(layer.name))
+    # Read at the start only. A client that runs hears of new servers from the old ones, and keeps its files open.
+    yield File(SERVERS, f"SERVERS={' '.join(f'--volfile-server={name}' for name in servers)}\n")
+    text = render(__package__, "mount.service.j2", volume=layer.name, servers=SERVERS, path=mounted(layer.name))
     yield File(f"{UNITS}/{MOUNT}", text, unit=MOUNT, effect=Effect.RESTART)
     yield Unit(MOUNT)
 
@@ -144,3 +150,8 @@ def _folders(context: Context) -> Iterator[Part]:
 def data(context: Context) -> tuple[str, ...]:
     """Return the folder with this host's copy of the files, if it keeps one."""
     return (f"{COPIES}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()
+
+
+def expel(_context: Context, host: Host) -> tuple[str, ...]:
+    """Return the command that takes the copy of a host out of the volume."""
+    return (PROGRAM, "expel", host.name)

@@ -21,7 +21,7 @@ def read_folder(output: Output, own: str) -> Reading:
     if len(near) < MAJORITY:
         why = "fewer than two copies are in reach: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=why, facts=facts)
-    if own in far:
+    if own and own not in near:
         return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
     if waiting and not far:
         why = f"{waiting} files are being copied to a server that was away"

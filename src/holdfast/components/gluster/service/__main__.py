@@ -1,8 +1,10 @@
 """gluster-tool: the volume of shared files on a server.
 
 gluster-tool identity               before the engine starts: be the server that the others know by this name
+gluster-tool reload PID             have the running engine learn which servers there are now
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
 gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
+gluster-tool expel HOST             take the copy of a host out of the volume
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder PATH NUMBER     make the folder of an application, for the user with that number
 gluster-tool status                 how the folder is here, as JSON
@@ -12,9 +14,9 @@ import json
 import sys
 
 from .facts import Failed
-from .identity import identify
+from .identity import identify, reload
 from .status import status
-from .volume import copy_is_made, make_copy, make_folder, make_volume, mount, volume_is_made
+from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
 
 
 def main(*words: str) -> None:
@@ -23,6 +25,8 @@ def main(*words: str) -> None:
         match words:
             case ("identity",):
                 identify()
+            case ("reload", pid):
+                reload(int(pid))
             case ("volume",):
                 make_volume()
             case ("volume", "--is-made"):
@@ -31,6 +35,8 @@ def main(*words: str) -> None:
                 make_copy()
             case ("copy", "--is-made"):
                 sys.exit(not copy_is_made())
+            case ("expel", host):
+                expel(host)
             case ("mount", unit):
                 mount(unit)
             case ("folder", path, number):

@@ -3,9 +3,12 @@
 A new machine in the place of a dead one has the number of that, and gets the volume from the others by itself.
 """
 
+import os
+import signal
+import subprocess
 from pathlib import Path
 
-from .facts import STATE, Failed, facts
+from .facts import STATE, Failed, facts, wait
 
 # That of version 11, the first one here.
 VERSION = 110000
@@ -25,6 +28,20 @@ def identify() -> None:
         if host != known.own and (not peer.exists() or not peer.stat().st_size):
             # 3: it belongs to us.
             put(peer, f"uuid={other}\nstate=3\nhostname1={host}\n")
+    for peer in (STATE / "peers").glob("*"):
+        if peer.name not in known.servers.values():
+            peer.unlink()
+
+
+def reload(pid: int) -> None:
+    """Start the managing daemon anew, which reads its peers only once. Files are served meanwhile. Raises Failed."""
+    process = Path(f"/proc/{pid}")
+    argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
+    os.kill(pid, signal.SIGTERM)
+    wait(lambda: not process.exists(), "glusterd does not end", limit_s=30)
+    identify()
+    if subprocess.run(argv, check=False).returncode:
+        raise Failed("glusterd does not start again")
 
 
 def put(path: Path, text: str) -> None:

@@ -18,17 +18,19 @@ def status() -> dict[str, object]:
     # Not by the folder itself: it does not even say that it is one while too few copies are in reach.
     if known.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
-    copies = {host: is_near(known, number) for number, host in enumerate(known.servers)}
+    copies = reached(known)
     return {"mounted": True, "copies": copies, "waiting": noted(Path(known.copy)) if known.own in copies else 0}
 
 
-def is_near(known: Facts, number: int) -> bool:
-    """Tell whether the client reaches a copy; it reaches none if it does not say."""
-    told = Path(known.mounted, f".meta/graphs/active/{known.volume}-client-{number}/private")
+def reached(known: Facts) -> dict[str, bool]:
+    """Return for each host with a copy whether the client reaches it; it reaches none if it does not say."""
     try:
-        return bool(CONNECTED.search(told.read_text()))
+        return {
+            (each / "options/remote-host").read_text().strip(): bool(CONNECTED.search((each / "private").read_text()))
+            for each in sorted(Path(known.mounted, ".meta/graphs/active").glob(f"{known.volume}-client-*"))
+        }
     except OSError:
-        return False
+        return {}
 
 
 def noted(copy: Path) -> int:

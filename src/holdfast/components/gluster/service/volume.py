@@ -3,6 +3,7 @@
 import os
 import subprocess
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from uuid import UUID
 
@@ -24,14 +25,15 @@ def volume_is_made() -> bool:
 
 def make_volume() -> None:
     """Make the volume, or set what differs. Raises Failed."""
-    known, info = facts(), volume_info()
-    if not info:
-        wait(all_connected, f"{', '.join(known.servers)} must all answer before files can be shared")
+    known = facts()
+    # A server that joins gets the volume from the others.
+    wait(
+        lambda: bool(keepers()) or reaches(known.servers),
+        f"{', '.join(known.servers)} must all answer",
+    )
+    if not (info := volume_info()):
         copies = [f"{host}:{known.copy}" for host in known.servers]
         gluster("volume", "create", known.volume, "replica", str(len(copies)), *copies, "force")
-    kept = {text.partition(":")[0] for name, text in info.items() if name.startswith("brick-")}
-    if info and kept != set(known.servers):
-        raise Failed(f"the files are on {', '.join(sorted(kept))}, and cannot move to {', '.join(known.servers)}")
     missing = known.options.items() - info.items()
     if missing:
         gluster("volume", "set", known.volume, *(word for option in sorted(missing) for word in option))
@@ -39,19 +41,25 @@ def make_volume() -> None:
         gluster("volume", "start", known.volume)
 
 
-def all_connected() -> bool:
-    """Tell whether this server and all others know each other."""
+def keepers() -> set[str]:
+    """Return the hosts that have a copy in the volume now."""
+    return {text.partition(":")[0] for name, text in volume_info().items() if name.startswith("brick-")}
+
+
+def reaches(hosts: Iterable[str]) -> bool:
+    """Tell whether this server is connected to all of these."""
     try:
         lines = gluster("pool", "list").splitlines()[1:]
     except Failed:
         return False
-    return sum(line.split()[-1:] == ["Connected"] for line in lines) >= len(facts().servers)
+    connected = {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
+    return connected >= set(hosts) - {facts().own}
 
 
 def copy_is_made() -> bool:
     """Tell whether there is a place for this server's copy."""
     try:
-        return bool(os.getxattr(facts().copy, MARK))
+        return facts().own in keepers() and bool(os.getxattr(facts().copy, MARK))
     except OSError:
         return False
 
@@ -62,11 +70,34 @@ def make_copy() -> None:
     wait(lambda: volume_info().get("status") == STARTED, "the volume of shared files is not there yet")
     if copy_is_made():
         return
-    Path(known.copy).mkdir(parents=True, exist_ok=True)
-    os.setxattr(known.copy, MARK, UUID(volume_info()["volume-id"]).bytes)
-    gluster("volume", "start", known.volume, "force")
-    gluster("volume", "heal", known.volume, "full")
+    if known.own in keepers():
+        Path(known.copy).mkdir(parents=True, exist_ok=True)
+        os.setxattr(known.copy, MARK, UUID(volume_info()["volume-id"]).bytes)
+        gluster("volume", "start", known.volume, "force")
+        gluster("volume", "heal", known.volume, "full")
+    else:
+        add_copy()
     print("this server gets all shared files from the others")
+
+
+def add_copy() -> None:
+    """Give the volume one more copy, on this server. The engine fills it. Raises Failed."""
+    known = facts()
+    copy = Path(known.copy)
+    wait(lambda: reaches(keepers()), "all servers that keep a copy must answer")
+    if copy.exists() and any(copy.iterdir()):
+        # From an earlier time in the cluster: it would bring back files that were deleted since.
+        aside = copy.rename(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
+        print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
+    gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
+
+
+def expel(host: str) -> None:
+    """Take the copy of a host out of the volume, if it is still there. Raises Failed."""
+    known, hosts = facts(), keepers()
+    if host in hosts:
+        copy = f"{host}:{known.copy}"
+        gluster("volume", "remove-brick", known.volume, "replica", str(len(hosts) - 1), copy, "force")
 
 
 def is_mounted() -> bool:

@@ -1,0 +1,137 @@
+"""Galera, shared files and their backups in the second year: restored, rotated, patched, moved."""
+
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from lab.cluster import KEPT_LAB, ROOT, LabCluster, a_shop, lab_cluster
+from lab.credentials import all_replaced
+from lab.figures import Measured
+from lab.test_galera import mark, marks
+from lab.test_hosts import apply, assert_cleared, name_hosts, start_machines
+from lab.test_patch import patch, set_up, suffix
+from lab.updates import having, publish
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+COMMAND_S = 1500.0
+SPEC = """\
+name: others
+hosts: {a: 10.86.1.11, b: 10.86.1.12, c: 10.86.1.13}
+layers:
+  app: {source: well, command: python3 well.py, files: [uploads]}
+  database: {engine: galera}
+  uploads: {kind: files}
+  backup: {to: [{hosts: [b, c]}]}
+"""
+FOLDER, COPY = "/var/lib/app/uploads", "/var/lib/files/uploads/app"
+UPLOADS = f"""
+while sleep 0.5; do
+    name=$(date +%s%N)
+    echo $name | dd status=none of={FOLDER}/$name && echo $name
+done
+"""
+# Logs in anew each time, as PHP does, with the password that the running application was started with.
+LOGINS = r"""
+while sleep 0.5; do
+    pid=$(systemctl show --property=MainPID --value app.service)
+    export $(tr '\0' '\n' </proc/$pid/environ | grep ^DB_) >/dev/null
+    MYSQL_PWD=$DB_PASSWORD mariadb -h $DB_HOST -P $DB_PORT -u $DB_USER --ssl-ca=$DB_SSL_CA -Ne "SELECT 'in'" 2>&1
+done
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    folder = Path(KEPT_LAB, "others") if KEPT_LAB else tmp_path_factory.mktemp("others")
+    shutil.copytree(ROOT / "tests/data/well", folder / "well", dirs_exist_ok=True)
+    if KEPT_LAB:
+        made = a_shop(folder, SPEC)
+        made.mend()
+        yield set_up(made)
+        return
+    with lab_cluster(folder, SPEC) as made:
+        yield set_up(made)
+
+
+@contextmanager
+def meanwhile(site: LabCluster, script: str) -> Iterator[list[str]]:
+    """Run a script on host c during the block; afterwards the list has the lines that it printed."""
+    lines: list[str] = []
+    site.inside("c", "tee", "/run/client.sh", stdin=f"exec >/run/client 2>&1\n{script}")
+    site.inside("c", "systemd-run", "--unit=client", "--collect", "sh", "/run/client.sh")
+    try:
+        yield lines
+    finally:
+        site.inside("c", "systemctl", "stop", "client")
+    lines += site.inside("c", "cat", "/run/client").splitlines()
+
+
+def test_deleted_uploads_come_back_on_every_host(site: LabCluster) -> None:
+    def run(host: str, script: str) -> str:
+        return site.inside(host, "runuser", "-u", "app", "--", "sh", "-ec", f"cd {FOLDER}; {script}")
+
+    run("b", "mkdir -p 2026; echo photo > 2026/cake; echo old > 2026/menu")
+    site.holdfast("backup", "run", "-y")
+    run("c", "rm 2026/cake; echo new > 2026/menu")
+    site.holdfast("restore", "--layer", "app", "--latest", "--missing", "-y")
+    assert {run(host, "cat 2026/*") for host in site.hosts} == {"photo\nnew\n"}
+    site.holdfast("restore", "--layer", "app", "--latest", "-y")
+    assert {run(host, "cat 2026/*") for host in site.hosts} == {"photo\nold\n"}
+
+
+def test_they_take_new_secrets_and_refuse_the_old_ones(site: LabCluster, measured: Measured) -> None:
+    with all_replaced(site, site, measured), meanwhile(site, LOGINS) as logins:
+        assert "not replaced: backup/files" in site.holdfast("rotate", "-y", timeout_s=COMMAND_S).stderr
+    answers = Counter(logins)
+    measured("logins to the database", str(dict(answers)))
+    assert answers["in"]
+    assert [each for each in answers if "denied" in each or "certificate" in each] == []
+    # Connections outlive certificates. With a host that starts anew, all site must make new ones.
+    site.power("off", "b")
+    site.power("on", "b")
+    site.ready(within_s=300.0)
+    site.holdfast("backup", "run", "-y")
+    site.holdfast("plan", "--exit-code")
+
+
+def test_an_update_reaches_the_processes_that_have_the_data(site: LabCluster) -> None:
+    def servers() -> set[tuple[str, str]]:
+        ask = ("pidof", "mariadbd", "glusterfsd")
+        return {(host, pid) for host in site.hosts for pid in site.inside(host, *ask).split()}
+
+    new, before, newest = suffix(), servers(), mark(site, "a")
+    for package in ("libglusterfs0", "galera-4"):
+        publish(site, package, new)
+    patch(site, "libglusterfs0", "galera-4")
+    site.ready()
+    assert having(site, "galera-4", new) == site.hosts
+    assert before.isdisjoint(servers())
+    assert marks(site, *site.hosts) == {newest}
+
+
+def test_a_host_is_exchanged_and_comes_back_for_a_dead_one(site: LabCluster, measured: Measured) -> None:
+    name_hosts(site, a=11, b=12, c=13, d=14)
+    start_machines(site)
+    assert len(site.lab.plan.machines) == 4
+    site.inside("c", "touch", f"{FOLDER}/deleted")
+    with meanwhile(site, UPLOADS) as uploads:
+        name_hosts(site, b=12, c=13, d=14)
+        apply(site)
+        assert_cleared(site, "a")
+        site.inside("d", "rm", f"{FOLDER}/deleted")
+        newest = mark(site, "d")
+        site.power("off", "d")
+        name_hosts(site, a=11, b=12, c=13)
+        apply(site, "--without", "d")
+    measured("uploads, none failed", len(uploads))
+    assert uploads
+    assert [line for line in uploads if not line.isdigit()] == []
+    assert marks(site, *site.hosts) == {newest}
+    for host in site.hosts:
+        assert set(site.inside(host, "grep", "-rh", "", COPY).split()) >= set(uploads)
+        assert "deleted" not in site.inside(host, "ls", COPY)
