@@ -97,6 +97,9 @@ def home(component: str) -> Design:
         data["layers"][kind] = {"engine": component}
         if registry()[component].backups.back_up:
             data["layers"]["backup"] = {}
+    elif registry()[component].leading.begin_term:
+        data["sites"] = {"north": {}, "south": {"standby": True}}
+        data["hosts"]["z"] = {"address": "10.78.0.11", "site": "south"}
     elif kind == "files":
         data["layers"][kind] = {"engine": component}
         data["layers"]["app"]["files"] = [kind]

@@ -70,7 +70,9 @@ def test_the_page_of_faults_is_fresh() -> None:
 
 
 def test_the_page_of_alerts_is_fresh() -> None:
-    must_be_fresh(ROOT / "docs/reference/alerts.md", pages.alerts_page(home("prometheus"), home("galera")))
+    must_be_fresh(
+        ROOT / "docs/reference/alerts.md", pages.alerts_page(home("sitekeeper"), home("prometheus"), home("galera"))
+    )
 
 
 def test_every_exit_code_has_a_meaning() -> None:

@@ -1,14 +1,25 @@
-"""Two sites in the file and in the design."""
+"""Two sites in the file, in the design, and in what the operator is told."""
 
+import json
+from dataclasses import asdict, replace
 from functools import cache
 
 import pytest
 
+from holdfast.components.postgres.service import standby
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
+from holdfast.design.judge import judge
+from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
+from holdfast.design.transition import keeps_sites
 from holdfast.model.member import Member
+from holdfast.model.sites import Message, Report, Term, View
 from holdfast.model.spec import Spec
+from holdfast.model.task import Task
+from holdfast.model.watch import Output, Reading, State
+from holdfast.runner.site import RunError
+from holdfast.runner.site_switch import keepers, switch
 
 FILE = """
 name: shop
@@ -50,9 +61,93 @@ def test_a_member_sees_its_own_site_as_the_cluster() -> None:
         ("10.92.0.11", "10.91.0.14", "overlap"),
         ("10.91.0.13", "10.92.0.13", "outside the network 10.91.0.0/24"),
         ("standby: true", "standby: true, vip: 10.91.0.9", "outside the network 10.92.0.0/24"),
+        ("command: shop", "command: shop, files: [uploads]", "files cannot follow"),
+        ("layers:", "promises: {durability: protection}\nlayers:", "south could never write"),
         ("cache: {}", "cache: {engine: memcached}", "cannot follow to a second site"),
     ],
 )
 def test_what_cannot_be_two_sites_is_refused(old: str, new: str, said: str) -> None:
     with pytest.raises(SpecError, match=said):
         spec_of(FILE.replace(old, new))
+
+
+def test_the_dcs_and_the_cache_never_leave_their_site() -> None:
+    between = {flow.port for flow in design().flows if flow.source and "z" in (flow.source, flow.target)}
+    assert {5432, 8008, 8470} <= between
+    assert between.isdisjoint({2379, 2380, 6379, 26379})
+
+
+@pytest.mark.slow
+def test_a_standby_site_may_be_added_but_nothing_moved_or_removed() -> None:
+    alone = FILE.replace(", z: {address: 10.92.0.11, site: south}", "").replace("sites:", "#")
+    before, moved = (make_design(spec_of(each)) for each in (alone, FILE.replace("[a, b]", "[a, c]")))
+    assert keeps_sites(layout_of(before), design())
+    assert keeps_sites(layout_of(design()), design())
+    assert not keeps_sites(layout_of(before), moved)
+    assert not keeps_sites(layout_of(design()), moved)
+    assert not keeps_sites(layout_of(design()), before)
+
+
+def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0) -> dict[Member, Reading]:
+    """Return the readings of some hosts that hear only each other."""
+    reports = {
+        each: Report(term.number, each == writer, False, each != writer, [], 100 - lag_s, {}) for each in hosts
+    }
+    view = View(100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()})
+    answer = Output(0, f"100.0\n{json.dumps(asdict(view))}")
+    asked = (Member("sitekeeper", host) for host in hosts)
+    return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}
+
+
+def to_south(readings: dict[Member, Reading], lost: bool = False) -> list[Task]:
+    silent = dict.fromkeys(keepers(design()), Reading(State.DOWN))
+    return [each for each in switch(design(), "south", lost, silent | readings).steps if isinstance(each, Task)]
+
+
+NORTH, SOUTH = Term(1, "north"), Term(2, "south")
+
+
+def test_a_switch_that_is_given_again_goes_on_with_its_term() -> None:
+    (first,), (again,) = to_south(seen(NORTH, "a")), to_south(seen(SOUTH, ""))
+    assert first.argv == again.argv
+    assert first.late(seen(SOUTH, ""))
+    assert not first.late(seen(SOUTH, "z"))
+
+
+def test_a_planned_switch_needs_everybody_and_a_standby_that_is_up_to_date() -> None:
+    with pytest.raises(RunError, match="sitekeeper@c does not answer"):
+        to_south(seen(NORTH, "a", "abz"))
+    with pytest.raises(RunError, match="database on z is more than 10 s behind"):
+        to_south(seen(NORTH, "a", lag_s=11))
+
+
+def test_a_lost_site_that_still_answers_is_stopped_first() -> None:
+    fence, promote = to_south(seen(NORTH, "a", "abc") | seen(NORTH, "", "z"), lost=True)
+    assert (fence.member.host, promote.member.host) == ("a", "z")
+    assert fence.late(seen(SOUTH, "a", "abc"))
+    assert "until 1970-01-01 00:01:39.000 UTC" in promote.why
+
+
+def test_health_is_that_of_the_site_in_charge() -> None:
+    well = dict.fromkeys(design().members, Reading(State.OK)) | {
+        Member("keepalived", "a"): Reading(State.OK, "holder")
+    }
+    burnt = well | dict.fromkeys(design().at("north").members, Reading(State.DOWN))
+    assert judge(design(), well | seen(NORTH, "a")).health == "healthy"
+    assert judge(design(), well | seen(NORTH, "a", lag_s=60)).health == "degraded"
+    assert judge(design(), burnt | seen(NORTH, "", "z")).health == "down"
+    assert judge(design(), burnt | seen(SOUTH, "z", "z")).serving
+    assert judge(design(), well | seen(NORTH, "a", "abc") | seen(SOUTH, "z", "z")).health == "unsafe"
+
+
+def test_histories_are_compared_by_where_timelines_began_and_who_wrote_them() -> None:
+    details = {"forks": {"2": ["1", "0/100"], "4": ["2", "1/0"]}, "authors": {"2": "z"}}
+    writer = Report(2, True, False, False, [4, 2**33], 0, details)
+    assert not standby.collision(writer, writer)
+    for other in ({"forks": {"2": ["1", "0/200"]}}, {"authors": {"2": "b"}}):
+        assert standby.collision(replace(writer, details=details | other), writer) == "2"
+    positions = ([1, 256], [1, 257], [2, 2**32], [3, 0], [4, 0])
+    assert [each for each in positions if standby.has_diverged(replace(writer, position=each), writer)] == [
+        [1, 257],
+        [3, 0],
+    ]

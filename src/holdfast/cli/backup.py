@@ -6,7 +6,16 @@ from datetime import UTC, datetime
 import typer
 
 from holdfast.cli.changes import show_and_perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, WithoutOption, cluster_of, open_design
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    FileOption,
+    TimeoutOption,
+    WithoutOption,
+    cluster_of,
+    open_design,
+    site_in_charge,
+    without_standby,
+)
 from holdfast.cli.terminal import Format, OutputOption, YesOption, complain, emit, say
 from holdfast.model.backup import Backups
 from holdfast.model.errors import Exit
@@ -34,7 +43,7 @@ def backup_check(
 
 
 def _show(cluster: Cluster, output: Format, thorough: bool = False) -> tuple[Backups, ...]:
-    found = asyncio.run(cluster.backups(thorough))
+    found = asyncio.run(without_standby(cluster).backups(thorough))
     data = {"schema_version": 1, "cluster": cluster.design.spec.name, "backups": [each.as_json() for each in found]}
     emit(output, data, backups_lines(found))
     return found
@@ -48,8 +57,8 @@ def backup_run(
 ) -> None:
     """Make a full backup in every place now. It goes on when the connection is lost; the same command follows it."""
     design = open_design(file)
-    operation = back_up(design, datetime.now(UTC), frozenset(without or ()))
-    show_and_perform(cluster_of(file, design, timeout_s, without or ()), operation, yes)
+    cluster = without_standby(cluster_of(file, design, timeout_s, without or ()))
+    show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without), yes)
     say("done. Next: holdfast backup list")
 
 
@@ -60,6 +69,8 @@ def backup_prove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeou
     """
     design = open_design(file)
     cluster = cluster_of(file, design, timeout_s)
-    operation = prove(design, datetime.now(UTC), dict(asyncio.run(cluster.status()).members))
+    active = design.at(site_in_charge(cluster))
+    readings = {member: each for member, each in asyncio.run(cluster.status()).members if member in active.contexts}
+    operation = prove(active, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)
     say("done: it can be restored. Next: holdfast backup list")

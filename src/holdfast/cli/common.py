@@ -21,6 +21,7 @@ from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.releases import Releases, packed
 from holdfast.runner.site import RunError
+from holdfast.runner.site_switch import in_charge, keepers
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.svg import topology_template
@@ -134,6 +135,22 @@ def cluster_of(file: Path, design: Design, timeout_s: float = 180.0, without: Se
     # Most verbs need no picture, and a plan asks for it several times.
     drawn = cache(lambda: {PICTURE: topology_template(design)})
     return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), drawn, reach)
+
+
+def site_in_charge(cluster: Cluster) -> str:
+    """Ask the servers which site is in charge; "" without sites. Raises RunError when none of them can tell."""
+    if not cluster.design.spec.sites:
+        return ""
+    if site := in_charge(asyncio.run(cluster.observe(keepers(cluster.design)))):
+        return site
+    raise RunError("no host says which site is in charge; holdfast status says why")
+
+
+def without_standby(cluster: Cluster) -> Cluster:
+    """Return a cluster that leaves out the hosts of its standby site, if it has one. Raises RunError."""
+    site = site_in_charge(cluster)
+    standby = {host.name for host in cluster.design.spec.hosts if host.site != site}
+    return replace(cluster, without=cluster.without | standby) if standby else cluster
 
 
 async def stay(wire: Wire) -> None:

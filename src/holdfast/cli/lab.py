@@ -120,7 +120,8 @@ def lab_of(file: Path, design: Design, bare: bool = False) -> Lab:
         machines=tuple(MachinePlan(host.name, host.address) for host in spec.hosts),
         packages=() if bare else design.packages(),
         authorized_key=key,
-        reserved=(spec.entry.vip,) if spec.entry.vip else (),
+        reserved=tuple(each.entry.vip for each in spec.by_site if each.entry.vip),
+        other_networks=tuple(str(each.network) for each in spec.sites[1:]),
         folder=str(folder),
         commands=() if bare else design.commands_ahead(),
     )

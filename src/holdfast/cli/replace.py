@@ -70,7 +70,12 @@ def replace(
 
 def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> None:
     """Raise RunError when those that are left could not do without some hosts."""
-    readings = dict(asyncio.run(others.status()).members)
+    status = asyncio.run(others.status())
+    readings = dict(status.members)
+    standby = {each.name for each in design.spec.hosts if status.term and each.site != status.term.site}
+    if standby == set(hosts) and status.serving:
+        # A whole site begins anew, as a copy of the one in charge.
+        return
     if reasons := [reason for host in hosts for reason in irreplaceable(design, host, readings)]:
         hint = "bring the other members back first, or the old machine; nothing was changed"
         raise RunError("\n".join((f"{', '.join(hosts)} cannot be replaced now:", *reasons, hint)))

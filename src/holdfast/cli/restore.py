@@ -18,6 +18,7 @@ from holdfast.cli.common import (
     cluster_of,
     moment_of,
     open_design,
+    without_standby,
 )
 from holdfast.cli.restore_releases import KEEP, fits_of
 from holdfast.cli.terminal import YesOption, say, show
@@ -85,7 +86,7 @@ def restore(
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     design = open_design(file)
-    cluster = cluster_of(file, design, timeout_s, without or ())
+    cluster = without_standby(cluster_of(file, design, timeout_s, without or ()))
     if files := files_back(design, layer, wanted, missing, datetime.now(UTC), cluster.without):
         if beside or table or database or wanted == BEFORE_DROP:
             raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.changes import perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design, site_in_charge
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
 from holdfast.runner.gate import in_roles
@@ -25,11 +25,13 @@ def switchover(
     """Move the leading role to another host in a planned way."""
     design = open_design(file)
     component = _leading_engine(design, layer)
-    members = design.of(component)
+    cluster = cluster_of(file, design, timeout_s)
+    site = site_in_charge(cluster)
+    members = design.at(site).of(component)
     hosts = [member.host for member in members]
     if to and to not in hosts:
-        raise RunError(f"{component} does not run on {to}; it runs on {', '.join(hosts)}")
-    cluster = cluster_of(file, design, timeout_s)
+        where = site and f"at {site}, which is in charge, "
+        raise RunError(f"{where}{component} does not run on {to}; it runs on {', '.join(hosts)}")
     operation = handover(design, component, to, asyncio.run(cluster.observe(members)))
     for step in operation.steps:
         show(step_lines(step))

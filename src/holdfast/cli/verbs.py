@@ -151,6 +151,12 @@ VERBS = {
         "Move the lead of the database or the cache in a planned way.",
         ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
     ),
+    "site": Verb(CHANGE, "Have the second site take over, or hand back."),
+    "site switch": Verb(
+        CHANGE,
+        "Put a site in charge.",
+        ("holdfast site switch south", "holdfast site switch south --lost north"),
+    ),
     "patch": Verb(
         CHANGE,
         "Install updates host by host, with restarts and reboots.",

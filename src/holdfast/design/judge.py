@@ -1,11 +1,12 @@
 """Judging: what the readings of all members together say about the cluster."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
+from holdfast.model.sites import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
 from holdfast.model.watch import Reading, State
 
 HEALTHY = "healthy"
@@ -26,6 +27,7 @@ class Status:
     """The state of a cluster at one moment, compared with its design.
 
     ``serving``: all that customers depend on runs as designed, whatever ails the rest.
+    With two sites, ``term`` says which is in charge, and ``behind_s`` how far the other one is behind, by layer.
     """
 
     cluster: str
@@ -36,6 +38,8 @@ class Status:
     vip_holder: str
     members: tuple[tuple[Member, Reading], ...]
     violations: tuple[str, ...]
+    term: Term | None = None
+    behind_s: Mapping[str, float] = field(default_factory=dict)
 
     def good_after(self, waited_s: float) -> bool:
         """Tell whether somebody who has waited for so long can go on, though what no customer needs may be sick."""
@@ -43,6 +47,7 @@ class Status:
 
     def as_json(self) -> dict[str, Any]:
         """Return the status as stable JSON data (``schema_version`` 1)."""
+        sites = self.term and {"in_charge": self.term.site, "term": self.term.number, "behind_s": dict(self.behind_s)}
         return {
             "schema_version": 1,
             "cluster": self.cluster,
@@ -51,6 +56,7 @@ class Status:
             "vip": self.vip or None,
             "vip_holder": self.vip_holder or None,
             "violations": list(self.violations),
+            **({"sites": sites} if sites else {}),
             "members": [
                 {
                     "name": member.name,
@@ -70,6 +76,8 @@ class Status:
 def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
     """Return the status of a cluster from the reading of every member; a missing one counts as unknown."""
     whole = {each: readings.get(each, NOT_ASKED) for each in design.members}
+    if design.spec.sites and not design.spec.site:
+        return _of_sites(design, whole)
     violations = tuple(
         sentence
         for name, component in design.components.items()
@@ -90,9 +98,41 @@ def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
     )
 
 
+def newest_term(readings: Mapping[Member, Reading]) -> Term:
+    """Return the greatest term that a reading names; one of no site when none does."""
+    told = (each.facts for each in readings.values() if SITE in each.facts)
+    return max((Term(int(facts[TERM]), facts[SITE]) for facts in told), default=Term(0, ""))
+
+
+def _of_sites(design: Design, readings: Mapping[Member, Reading]) -> Status:
+    """Return the status of the site in charge. What ails the other one makes it degraded, unless that is unsafe."""
+    term = newest_term(readings)
+    names = sorted((each.name for each in design.spec.sites), key=lambda name: name != term.site)
+    active, standby = (judge(design.at(name), readings) for name in names)
+    here, there = (
+        {layer for _, reading in each.members for layer in reading.facts.get(WRITING, "").split(", ") if layer}
+        for each in (active, standby)
+    )
+    both = (f"both sites write to {layer}" for layer in sorted(here & there))
+    violations = (*active.violations, *standby.violations, *both)
+    ready = standby.health == HEALTHY and not any(each.facts.get(NOT_READY) for each in readings.values())
+    health = DEGRADED if active.health == HEALTHY and not ready else active.health
+    facts = (each for _, reading in standby.members for each in reading.facts.items())
+    return replace(
+        active,
+        digest=design.digest,
+        health=UNSAFE if violations else health,
+        serving=active.serving and not violations,
+        members=tuple(readings.items()),
+        violations=violations,
+        term=term if term.site else None,
+        behind_s={name.removeprefix(BEHIND): float(text) for name, text in facts if name.startswith(BEHIND)},
+    )
+
+
 def irreplaceable(design: Design, host: str, readings: Mapping[Member, Reading]) -> tuple[str, ...]:
     """Say why an empty machine cannot take the place of a host now, a sentence for each engine that objects."""
-    found = []
+    found, design = [], design.at(design.spec.host(host).site)
     for member in design.on(host):
         others = {each: readings[each] for each in design.of(member.component) if each != member}
         if reason := design.components[member.component].leading.irreplaceable(others):

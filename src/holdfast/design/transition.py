@@ -81,6 +81,16 @@ def phases_of(now: Layout, target: Design, without: frozenset[str]) -> tuple[Pha
     return (*phases, _phase(now, before, target))
 
 
+def keeps_sites(now: Layout, target: Design) -> bool:
+    """Tell whether a design with sites, or after one, moves nothing. A standby site may come as a whole."""
+    if now.unsettled or not target.spec.sites:
+        return False
+    if not any(host.site for host in now.hosts):
+        return _same_places(now, layout_of(target.at(target.spec.sites[0].name)))
+    before, after = ({host.name: host.site for host in hosts} for hosts in (now.hosts, target.spec.hosts))
+    return before == after and _same_places(now, layout_of(target))
+
+
 def _same_places(one: Layout, other: Layout) -> bool:
     """Tell whether all is in the same place that both have: a layer that comes or goes as a whole moves nothing."""
     pairs = ((one.members, other.members), (one.copies, other.copies), (one.archives, other.archives))

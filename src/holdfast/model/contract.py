@@ -18,6 +18,7 @@ from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, Prepared, Search
+from holdfast.model.sites import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
 from holdfast.model.watch import Probe, Reading, Watch
@@ -58,6 +59,9 @@ class Leading:
     - ``violations``: states of all members together that are unsafe, such as two leaders.
     - ``irreplaceable``: from the readings of all others, why an empty member may not take the place of one now: a
       quorum or the last copy of data would be lost. "" when it may.
+    - ``begin_term``: the command that tells a host which site is in charge from now on.
+
+    With two sites, ``violations`` and ``irreplaceable`` see the members of one.
     """
 
     roles: tuple[str, ...] = ()
@@ -65,6 +69,7 @@ class Leading:
     handover: Callable[[Context, str], Task] | None = None
     violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
     irreplaceable: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
+    begin_term: Callable[[Term], tuple[str, ...]] | None = None
 
 
 @dataclass(frozen=True, slots=True)

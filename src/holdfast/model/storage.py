@@ -152,10 +152,16 @@ def backup_options(layer: Layer) -> BackupOptions:
 
 
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
-    """Return all repositories in the order of the file; by default two hosts, so that one is never the leader's."""
+    """Return all repositories in the order of the file; by default two hosts, so that one is never the leader's.
+
+    A site has those on its own hosts. Places elsewhere belong to the first one: sites must never share an archive.
+    """
     named: list[tuple[str, Elsewhere | None]] = []
     for each in backup_options(layer).to:
         named += [(host, None) for host in each.hosts] + ([("", each.elsewhere)] if each.elsewhere else [])
+    if site := spec.by_site[0].site:
+        own = {host.name for host in spec.by_site[0].hosts}
+        named = [(host, elsewhere) for host, elsewhere in named if host in own or (elsewhere and not site.standby)]
     found = dict.fromkeys(named or [(host, None) for host in spec.pair(layer.hosts)])
     return tuple(Repository(number, host, elsewhere) for number, (host, elsewhere) in enumerate(found, start=1))
 

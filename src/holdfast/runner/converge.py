@@ -306,7 +306,7 @@ def _parts_to_act(design: Design, member: Member, changes: Iterable[Change]) -> 
 async def hand_over(site: Site, member: Member) -> bool:
     """Move the leading role away from a member if it has it; return whether it had. Raises RunError."""
     component = site.design.components[member.component]
-    if component.leading.handover is None or len(site.design.of(member.component)) < 2:
+    if component.leading.handover is None or len(site.design.contexts[member].peers) < 2:
         return False
     successor = next((host for host in site.successors.get(member.component, ()) if host != member.host), "")
     return await carry_out(site, component.leading.handover(site.design.contexts[member], successor))

@@ -94,7 +94,7 @@ def _interruptions(design: Design, host: str, readings: Mapping[Member, Reading]
     found = []
     for member in design.on(host):
         engine, role = design.components[member.component], readings[member].role
-        if len(design.of(member.component)) == 1:
+        if len(design.contexts[member].peers) == 1:
             if engine.vital and not engine.system:
                 found.append(f"{member.component} runs only here, and is away until it has restarted")
         elif engine.leading.handover and role in engine.leading.roles:

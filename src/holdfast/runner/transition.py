@@ -12,7 +12,15 @@ from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of, saved_layout
-from holdfast.design.transition import Phase, displaced, lasting_archives, obstacles, phases_of, sentences
+from holdfast.design.transition import (
+    Phase,
+    displaced,
+    keeps_sites,
+    lasting_archives,
+    obstacles,
+    phases_of,
+    sentences,
+)
 from holdfast.model.spec import Host
 from holdfast.model.watch import State
 from holdfast.runner import converge, membership, removal
@@ -65,6 +73,13 @@ class Transition:
     def to(cls, design: Design, folder: Path, without: frozenset[str], reach: Reach) -> "Transition":
         """Return the transition to a design. Raises RunError."""
         now = read_layout(folder)
+        if now and any(host.site for host in (*now.hosts, *design.spec.hosts)):
+            if keeps_sites(now, design):
+                return cls(folder, (), without, reach)
+            raise RunError(
+                "with two sites, hosts cannot be added, removed or moved yet; nothing was changed. A standby site "
+                "can be added, in an apply that moves nothing else; holdfast replace renews a host in its place"
+            )
         return cls(folder, phases_of(now, design, without) if now else (), without, reach)
 
     async def checked(self, fleet: Fleet, host_states: Mapping[str, HostState]) -> tuple[str, ...]:

@@ -58,6 +58,9 @@ def headline(status: Status) -> Line:
     if status.vip:
         held = f"{status.vip} on {status.vip_holder}" if status.vip_holder else f"{status.vip} on no host"
         line.append("   ").append(held, "" if status.vip_holder else "bold red")
+    if status.term:
+        line.append(f"   {status.term.site} in charge (term {status.term.number})")
+        line.append("".join(f", standby {layer} {lag_s:.0f} s behind" for layer, lag_s in status.behind_s.items()))
     hosts = counted(len(_hosts(status)), "host")
     line.append(f"   {counted(len(status.members), 'member')} on {hosts}: {_tally(status)}")
     return Line(line.append(f"   design {status.digest[:12]}", "dim"), 2)

@@ -20,9 +20,13 @@ from holdfast.model.folders import ROOT, shared
 from holdfast.model.parts import File, literal
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import contents
+from holdfast.model.sites import GATE, IN_CHARGE
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
+
+# So long after a switch the old site has told its workers to end.
+NOTICED_S = 3
 
 
 def unit_file(context: Context, name: str, command: str, **words: object) -> str:
@@ -31,12 +35,17 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
     installs = source is not None and contents(source.digest)[1]
     container = name.removesuffix(".service") if options_of(layer).image else ""
     command = container_command(context, container, command) if container else command
+    if context.spec.sites and "owner" in words:
+        # Web servers run at both sites, and get requests at one. Workers and jobs would act by themselves.
+        stop_s = float(str(words["stop_s"]))
+        command = f"{GATE} {stop_s + NOTICED_S if 'single' in words else 0:g} {stop_s:g} {command}"
     title = f"The application{'' if layer.name == 'app' else f' {layer.name}'} (by Holdfast)"
     # It ends when its database is away, and visitors wait for its return.
     usual = {"title": title, "stop_s": 10, "pause_max": "10s", "ended": ended_program(layer)}
     return render(
         __package__,
         "app.service.j2",
+        in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
         folders=folders(context.spec, layer),
         mounts=mounts(context.spec, layer, f"{home(layer)}/current"),

@@ -55,7 +55,8 @@ class Cache:
 class Database:
     """A database as the template writes it: ``own`` is what its farms are called by beside those of others.
 
-    ``all_write``: every server in the order of the list takes writes.
+    ``all_write``: every server in the order of the list takes writes. ``far``: those of the other site, which are
+    used only while one of them leads.
     """
 
     own: str
@@ -65,6 +66,7 @@ class Database:
     leader: HttpCheck
     replica: HttpCheck
     all_write: bool
+    far: list[Server]
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -125,6 +127,8 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
         leader_port, replica_port = ports_of(layer)
         offers.append(Offer(LocalSqlTerms(replica_port), leader_port, layer=layer.name))
         needs.append(Need("sql", layer.name, optional=True))
+        if spec.sites:
+            needs.append(Need("sql", layer.name, scope="other site", optional=True))
         ports.append(replica_port)
     for layer in _caches(spec, host.name):
         offers.append(Offer(LocalCacheTerms(), cache_port_of(layer), layer=layer.name))
@@ -240,8 +244,9 @@ def _databases(context: Context) -> Iterator[Database]:
             own = "" if layer.name == layer.kind else f"-{layer.name}"
             if terms.all_write:
                 bindings.sort(key=lambda each: each.host != context.host)
-            servers = _servers(bindings)
-            yield Database(own, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write)
+            servers = _servers(each for each in bindings if each.host.site == context.host.site)
+            far = _servers(each for each in bindings if each.host.site != context.host.site)
+            yield Database(own, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far)
 
 
 def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:

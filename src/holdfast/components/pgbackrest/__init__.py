@@ -18,6 +18,7 @@ component = Component(
     vital=False,
     options=BackupOptions,
     place=place,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

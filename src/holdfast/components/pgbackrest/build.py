@@ -9,6 +9,7 @@ from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.sites import IN_CHARGE, KEPT
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import Repository, backup_options, repositories
@@ -211,7 +212,7 @@ def _proofs(context: Context, databases: tuple[Binding[WalTerms], ...], user: st
         for each in local
     }
     yield File(COPIED, json.dumps(known, indent=1, sort_keys=True) + "\n")
-    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM)
+    service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_gate(context))
     yield File(f"/etc/systemd/system/{PROOF_UNIT}", service)
     hour, _, minute = options.schedule.partition(":")
     day = DAYS[every.index(context.host.name) * len(DAYS) // len(every) % len(DAYS)]
@@ -234,7 +235,15 @@ def _units(context: Context, user: str) -> Iterable[Part]:
         yield Unit(REFILL_PATH)
     if own:
         schedule = backup_options(context.layer).schedule
-        upkeep = render(__package__, "upkeep.service.j2", user=user, program=PROGRAM, schedule=schedule)
+        upkeep = render(
+            __package__,
+            "upkeep.service.j2",
+            user=user,
+            program=PROGRAM,
+            schedule=schedule,
+            gate=_gate(context),
+            term=KEPT,
+        )
         timer = render(__package__, "upkeep.timer.j2")
         yield File(f"/etc/systemd/system/{UPKEEP}", upkeep)
         yield File(f"/etc/systemd/system/{TIMER}", timer, unit=TIMER, effect=Effect.RESTART)
@@ -245,3 +254,8 @@ def data(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's repository, if it has one."""
     keeps = any(each.host == context.host.name for each in repositories(context.spec, context.layer))
     return (REPOSITORY,) if keeps and logged_hosts(context.spec) else ()
+
+
+def _gate(context: Context) -> str:
+    """Return the file without which no backup is made or tried: only the site in charge has an archive of the log."""
+    return IN_CHARGE if context.spec.sites else ""

@@ -38,7 +38,7 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _wrong(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known = {host.name for host in spec.hosts}
+    known = {host.name for host in (*spec.hosts, *(spec.other.hosts if spec.other else ()))}
     seen: set[str] = set()
     for index, each in enumerate(backup_options(layer).to):
         path = ("layers", layer.name, "to", index)

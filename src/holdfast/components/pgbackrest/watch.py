@@ -4,6 +4,7 @@ from holdfast.components.pgbackrest.build import MISSED, NOTE, PROOFS, SERVER, S
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.component import Context
+from holdfast.model.sites import STANDBY
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.templates import render
@@ -20,6 +21,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         "probe.sh.j2",
         databases=here(context),
         own=served(context.spec, context.layer, context.host.name),
+        standby=STANDBY if context.spec.sites else "",
         note=NOTE,
         proofs=PROOFS,
         upkeep=UPKEEP,

@@ -19,11 +19,13 @@ from holdfast.components.postgres.names import (
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.settings import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic
+from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
 from holdfast.components.postgres.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.programs import dcs_client, digest, launcher, package
 from holdfast.model.rotation import Phase, new
+from holdfast.model.sites import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
@@ -39,17 +41,20 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """A member offers ``sql``, needs the ``dcs``, and talks to its peers over replication and Patroni's API."""
     names = names_of(spec, layer)
     return Declaration(
-        offers=offers(names, several=len(spec.of_kind(layer.kind)) > 1),
+        offers=offers(names, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
         # First: a server does not start with a command for its log that is not there.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
-        peers=(Peer(names.port, "streaming replication"), Peer(names.api_port, "leader race and failsafe checks")),
+        peers=(
+            Peer(names.port, "streaming replication", between_sites=True),
+            Peer(names.api_port, "leader race and failsafe checks"),
+        ),
         identities=("dcs", "sql"),
     )
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    names = own_names(context)
+    names, scripts = own_names(context), _scripts(context)
     return (
         # Debian would make a cluster of its own, outside Patroni, at the installation.
         *_once(context, _file("/etc/postgresql-common/createcluster.conf", "createcluster.conf.j2", early=True)),
@@ -64,7 +69,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(names.library),
         Directory(PROLOGUE),
         *certificates(names, context.host.name),
-        *_scripts(context),
+        *scripts,
         *_configuration(context),
         *_once(
             context,
@@ -72,6 +77,7 @@ def build(context: Context) -> tuple[Part, ...]:
             Unit("postgresql.service", running=False),
         ),
         Unit(names.unit, verify=_verification(context)),
+        *site_parts(context, scripts),
         *_upkeep(context),
         *_steps(context),
     )
@@ -112,13 +118,16 @@ def _file(path: str, template: str, *, early: bool = False, mode: int = 0o644, *
 def _scripts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     return (
-        *package(__package__, PACKAGE, MODULES),
+        *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         *dcs_client(),
         launcher("postgres-tool", f"{PACKAGE}."),
         # Whoever keeps backups tries them by it.
         *((launcher("postgres-copy", f"{PACKAGE}.copy "),) if _archive(context) else ()),
         File(names.facts, _json(_facts(context))),
-        *(_file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names) for name in SCRIPTS),
+        *(
+            _file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
+            for name in SCRIPTS
+        ),
         _leads(context),
     )
 
@@ -172,6 +181,7 @@ def _leads(context: Context) -> File:
         names=names,
         dcs=_dcs(context),
         gateway=_dcs_terms(context).gateway,
+        in_charge=IN_CHARGE if context.spec.sites else "",
         leader_key=b64encode(f"{NAMESPACE}{names.scope}/leader".encode()).decode(),
         own_name=b64encode(context.host.name.encode()).decode(),
     )
@@ -185,7 +195,10 @@ def _archive(context: Context) -> ArchiveTerms | None:
 def _configuration(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     options, durability = options_of(context.layer), context.spec.promises.durability
-    shared = dynamic(durability, options, len(context.peers), names.tls, _archive(context))
+    # The same at both sites: a standby needs as many senders as its source.
+    hosts = len(context.peers) + len(far_peers(context))
+    shared = dynamic(durability, options, hosts, names.tls, _archive(context))
+    shared |= SLOTS if context.spec.sites else {}
     at_restart, at_once = by_effect(shared)
     return (
         File(
@@ -236,7 +249,8 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
         address=context.host.address,
         protocol=_dcs_terms(context).protocol,
         dcs=_dcs(context),
-        peers=[peer.address for peer in context.peers],
+        peers=[peer.address for peer in (*context.peers, *far_peers(context))],
+        site=site_command(context),
         clients=_clients(context),
         accounts={each: f"{each},{stand_in(each)}" if overlaps else each for each in accounts(context)},
         initdb=INITDB,

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.postgres.alerts import ALERTS
+from holdfast.components.postgres.alerts import ALERTS, SITE_ALERTS
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
@@ -13,10 +13,11 @@ from holdfast.model.templates import program
 from holdfast.model.terms import Terms
 
 
-def offers(names: Names, *, several: bool) -> tuple[Offer[Terms], ...]:
-    """Return all that a member offers. ``several``: the file has more than one database."""
+def offers(names: Names, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
+    """Return all that a member offers. ``several``: the file has more than one database; ``sites``: two sites."""
     terms = (_sql(names), _wal(names), _failover(names, several=several))
-    return (*(Offer(each, names.port) for each in terms), Offer(MetricsTerms(ALERTS, to_all=True), names.api_port))
+    metrics = MetricsTerms(SITE_ALERTS if sites else ALERTS, to_all=True)
+    return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
 
 
 def _sql(names: Names) -> SqlTerms:

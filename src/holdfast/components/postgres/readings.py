@@ -67,6 +67,8 @@ def _role(own: Mapping[str, Any]) -> str:
         return ""
     if own.get("role") in ("primary", "master"):
         return "leader"
+    if own.get("role") == "standby_leader":
+        return "standby leader"
     return "sync standby" if own.get("sync_standby") or own.get("quorum_standby") else "replica"
 
 

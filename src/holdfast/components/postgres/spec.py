@@ -94,7 +94,15 @@ def options_of(layer: Layer) -> PostgresOptions:
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse what cannot be: too many synchronous replicas, wrong parameters, a promise that no failover keeps."""
-    return (*_name(layer), *_too_many(layer), *_parameters(layer), *_archiving(spec, layer), *_late(spec, layer))
+    own = (*_name(layer), *_too_many(layer), *_parameters(layer))
+    return (*own, *_archiving(spec, layer), *_late(spec, layer), *_alone_at_site(spec, layer))
+
+
+def _alone_at_site(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+    if not spec.site or len(layer.hosts) > 1 or spec.promises.durability is not Durability.PROTECTION:
+        return ()
+    message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
+    return (Problem(("promises", "durability"), message, "give it three hosts, or write availability"),)
 
 
 def _name(layer: Layer) -> tuple[Problem, ...]:

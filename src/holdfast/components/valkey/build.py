@@ -8,6 +8,7 @@ from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, value
 from holdfast.model.programs import launcher, package
 from holdfast.model.remains import PROGRAM
+from holdfast.model.sites import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, leaves
 from holdfast.model.templates import render
@@ -49,13 +50,21 @@ def build(context: Context) -> tuple[Part, ...]:
         *(Secret(names.secret(user)) for user in USERS),
         Package("valkey-tools"),
         File(names.facts, _facts(context), mode=0o600, sensitive=True),
-        *package(__package__, PACKAGE, MODULES),
+        *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
         launcher("cache-tool", f"{PACKAGE}."),
         File(names.script("probe"), _probe(context), mode=0o755),
         File(names.probe_password, f"REDISCLI_AUTH={value(names.secret('probe'))}\n", mode=0o600, sensitive=True),
         *(_server(context) if here in context.layer.hosts else ()),
         *(_sentinel(context) if here in sentinel_hosts(context.spec, context.layer) else ()),
+        *(_flush(names) if context.spec.sites and here in context.layer.hosts else ()),
     )
+
+
+def _flush(names: Names) -> tuple[Part, ...]:
+    """Return the units that empty the cache when its site becomes the standby."""
+    unit, values = f"flush-{names.group}", {"standby": STANDBY, "command": names.program("flush")}
+    texts = {kind: render(__package__, f"flush.{kind}.j2", **values) for kind in ("service", "path")}
+    return (*(File(f"/etc/systemd/system/{unit}.{kind}", text) for kind, text in texts.items()), Unit(f"{unit}.path"))
 
 
 def handover(context: Context, to_host: str) -> Task:

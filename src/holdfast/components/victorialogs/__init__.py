@@ -15,6 +15,7 @@ component = Component(
     vital=False,
     options=LogsOptions,
     place=servers,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -38,7 +38,9 @@ def main() -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     verbs.add_parser("run")
     verbs.add_parser("list").add_argument("--try", action="store_true", dest="thorough")
-    verbs.add_parser("upkeep").add_argument("schedule")
+    timed = verbs.add_parser("upkeep")
+    timed.add_argument("schedule")
+    timed.add_argument("term", nargs="?", default="")
     verbs.add_parser("refill")
     restoring = verbs.add_parser("restore")
     restoring.add_argument("data")
@@ -82,7 +84,7 @@ def main() -> None:
         elif given.verb == "run":
             run()
         elif given.verb == "upkeep":
-            upkeep(given.schedule)
+            upkeep(given.schedule, given.term)
         else:
             print(json.dumps(known(given.thorough)))
     except Failed as error:

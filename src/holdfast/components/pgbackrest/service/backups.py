@@ -53,13 +53,19 @@ def run() -> None:
         raise Failed("; ".join(wrong))
 
 
-def upkeep(schedule: str) -> None:
-    """Make the backups that are due, and note what there is."""
+def upkeep(schedule: str, term: str = "") -> None:
+    """Make the backups that are due, and note what there is. ``term``: a file that changes at a switch of sites."""
+    switched = Path(term).stat().st_mtime if Path(term).is_file() else 0.0
     with locked(wait=False) as free:
         if free:
             keep_state()
             before = noted()
-            note({f"{stanza} {number}": attended(stanza, number, schedule, before) for stanza, number in kept()})
+            note(
+                {
+                    f"{stanza} {number}": attended(stanza, number, schedule, before, switched)
+                    for stanza, number in kept()
+                }
+            )
 
 
 def kept() -> list[tuple[str, int]]:
@@ -67,7 +73,7 @@ def kept() -> list[tuple[str, int]]:
     return [(stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)]
 
 
-def attended(stanza: str, number: int, schedule: str, before: Data) -> Data:
+def attended(stanza: str, number: int, schedule: str, before: Data, switched: float = 0.0) -> Data:
     """Make the backup of a database that is due; return what there is now."""
     known: Data = before.get(f"{stanza} {number}", {})
     now = datetime.now(UTC)
@@ -75,7 +81,8 @@ def attended(stanza: str, number: int, schedule: str, before: Data) -> Data:
         return known
     try:
         made = backups(stanza, number)
-        kind = due(made, now, schedule)
+        # The log that the other site wrote is not in this archive.
+        kind = "full" if ended(made) < switched else due(made, now, schedule)
         if known.get("damaged") not in [each["label"] for each in made]:
             known |= {"damaged": ""}
         if not kind and now.timestamp() - known.get("looked", 0) > LATE_S:

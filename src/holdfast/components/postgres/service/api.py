@@ -49,8 +49,13 @@ class Api:
 def is_up(api: Api) -> bool:
     """Tell whether PostgreSQL runs on the host of the API, in a cluster that has a leader."""
     members = api.try_to_ask("/cluster").get("members", [])
-    led = any(each["role"] == "leader" and each["state"] == "running" for each in members)
+    led = any(leads(each) for each in members)
     return led and is_running(api)
+
+
+def leads(member: Mapping[str, Any]) -> bool:
+    """Tell whether a member is a leader that runs; at a standby site, one that streams from the other site."""
+    return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 
 def is_running(api: Api) -> bool:

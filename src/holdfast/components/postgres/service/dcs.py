@@ -37,6 +37,15 @@ class Dcs:
         ]
         self._txn([*gone, *new])
 
+    def swap(self, name: str, before: str, after: str) -> bool:
+        """Write a key if it still has a value ("": if it is not there); return whether it had. Raises DcsError."""
+        key = self._key(name)
+        same = (
+            {"target": "VALUE", "value": encoded(before)} if before else {"target": "CREATE", "create_revision": "0"}
+        )
+        put = {"request_put": {"key": key, "value": encoded(after)}}
+        return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **same}]).get("succeeded"))
+
     def note(self) -> dict[str, Any]:
         """Return what is noted of a restore that has not ended; nothing when there is none. Raises DcsError."""
         found: dict[str, Any] = json.loads(self.texts(RESTORE).get(RESTORE, "{}"))
@@ -55,9 +64,9 @@ class Dcs:
     def _key(self, name: str) -> str:
         return encoded(self.prefix + name)
 
-    def _txn(self, requests: list[dict[str, Any]]) -> dict[str, Any]:
+    def _txn(self, requests: list[dict[str, Any]], **more: object) -> dict[str, Any]:
         members = Gateway(self.endpoints, self.gateway, lambda: self.context, timeout_s=PATIENCE_S)
-        return members.post("/kv/txn", {"success": requests})
+        return members.post("/kv/txn", {"success": requests, **more})
 
 
 def dcs_of(facts: Facts) -> Dcs:

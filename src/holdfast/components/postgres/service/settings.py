@@ -20,6 +20,8 @@ from .facts import Facts, read_facts
 
 # What the dcs has besides: an operator's pause, and the configuration before this one, which Patroni passes over.
 PAUSE, FORMER = "pause", "former"
+# And whom a standby site follows: `site.py` keeps that. Without it Patroni would promote.
+STANDBY = "standby_cluster"
 # For so long all of `configure` may take.
 CONFIGURED_S = 170.0
 # For so long this program waits for a member that gets all of its data. Its caller then does, and says how far it is.
@@ -100,9 +102,9 @@ def is_taken(api: Api, wanted: Config) -> bool:
     """Set the configuration; no while Patroni's API is not open yet, or the dcs does not take it (50x)."""
     try:
         current = api.ask("/config")
-        if wanted != without(current, PAUSE, FORMER):
+        if wanted != without(current, PAUSE, STANDBY, FORMER):
             # Only what a server runs with is worth going back to.
-            former = without(current, PAUSE, FORMER) if is_in_use(api) else current.get(FORMER)
+            former = without(current, PAUSE, STANDBY, FORMER) if is_in_use(api) else current.get(FORMER)
             api.ask("/config", "PUT", with_pause(wanted, current) | ({FORMER: former} if former else {}))
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
@@ -112,8 +114,8 @@ def is_taken(api: Api, wanted: Config) -> bool:
 
 
 def with_pause(config: Config, current: Config) -> Config:
-    """Return a configuration with an operator's pause, if there is one."""
-    return config | {key: current[key] for key in (PAUSE,) if key in current}
+    """Return a configuration with an operator's pause and a standby site's source, if there are any."""
+    return config | {key: current[key] for key in (PAUSE, STANDBY) if key in current}
 
 
 def is_in_use(api: Api) -> bool:

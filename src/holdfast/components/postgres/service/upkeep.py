@@ -45,6 +45,7 @@ NO_SEQUEL = {
 }
 # For so long a restore may take to end that by itself.
 STRICT_S = 120.0
+LEADING = (("leader", "running"), ("standby_leader", "streaming"))
 JOURNAL = ("journalctl", "--since=-60s", "--output=cat", "--quiet", "--no-pager")
 Data = Mapping[str, Any]
 
@@ -77,7 +78,7 @@ def why_not_now(cluster: Data, name: str) -> str:
     copied = [each["name"] for each in others if each["state"] == "creating replica"]
     if cluster.get("pause"):
         return "Patroni is paused"
-    if not any(each["role"] == "leader" and each["state"] == "running" for each in others):
+    if not any((each["role"], each["state"]) in LEADING for each in others):
         return "no other member leads: these data may be the last good copy"
     return f"{copied[0]} is being copied" if copied else ""
 

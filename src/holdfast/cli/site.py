@@ -1,0 +1,39 @@
+"""The verb that puts the other site in charge."""
+
+import asyncio
+import time
+from dataclasses import replace
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.changes import show_and_perform
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design
+from holdfast.cli.terminal import YesOption, say
+from holdfast.design.judge import UNREACHABLE
+from holdfast.model.errors import UsageError
+from holdfast.runner.site_switch import keepers, switch
+
+
+def site_switch(
+    to: Annotated[str, typer.Argument(help="The site that shall be in charge.")],
+    lost: Annotated[str, typer.Option("--lost", help="The other site, if it is off: do not wait for its data.")] = "",
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = 120.0,
+) -> None:
+    """Put a site in charge. Without --lost, the databases lose nothing. The way back is the same command."""
+    design = open_design(file)
+    names = [each.name for each in design.spec.sites]
+    if to not in names:
+        raise UsageError(f"{file} has no site {to}; it has {' and '.join(names) or 'no sites'}")
+    (other,) = set(names) - {to}
+    if lost not in ("", other):
+        raise UsageError(f"--lost names the site that {to} takes over from: --lost {other}")
+    cluster, begun = cluster_of(file, design, timeout_s), time.monotonic()
+    readings = asyncio.run(cluster.observe(keepers(design)))
+    silent = frozenset(member.host for member, each in readings.items() if each.facts == UNREACHABLE)
+    if silent:
+        say(f"no answer from {', '.join(sorted(silent))} after {time.monotonic() - begun:.0f} s")
+    show_and_perform(replace(cluster, without=silent), switch(design, to, bool(lost), readings), yes)
+    say(f"{to} is in charge; {other} follows by itself as soon as it can. Next: holdfast status")

@@ -1,0 +1,63 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""The heartbeat by which a standby site knows its lag, and all else that a member reports to the other site."""
+
+import json
+import re
+from pathlib import Path
+
+from holdfast.model.sites import Report
+
+from .facts import Facts
+from .sessions import run
+
+SLOT = "other_site"
+# Of so many timelines the origin is compared.
+TIMELINES = 64
+SEGMENT = re.compile("[0-9A-F]{24}")
+# Only a session for replication can ask for the timeline that a standby replays.
+QUESTIONS = r"""
+SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
+IDENTIFY_SYSTEM \gset
+SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat') IS NOT NULL AS made \gset
+\if :writes
+    \if :made
+    \else
+        CREATE TABLE public.holdfast_heartbeat (timeline bigint PRIMARY KEY, host text, at timestamptz);
+    \endif
+    INSERT INTO public.holdfast_heartbeat VALUES (:timeline, :'host', now())
+        ON CONFLICT (timeline) DO UPDATE SET at = now();
+\endif
+-- Patroni makes a missing slot anew, but not one that has lost its log.
+SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
+    WHERE slot_name = :'slot' AND wal_status = 'lost' AND NOT active \gset
+SELECT json_build_object(
+    'system', :'systemid', 'timeline', :timeline, 'writes', NOT pg_is_in_recovery(),
+    'lsn', CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - '0/0',
+    'follows', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+    'until', extract(epoch FROM greatest(max(at), pg_last_xact_replay_timestamp())),
+    'authors', json_object_agg(timeline, host))
+FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :timelines) AS newest;
+"""
+
+
+def beat(facts: Facts, term: int) -> Report:
+    """Write a heartbeat if this member leads, and return how it is. Raises Failed or OSError while it is down."""
+    data = Path(facts.data)
+    session = f"port={facts.port} dbname=postgres replication=database connect_timeout=2"
+    values = ("-vON_ERROR_STOP=1", f"-vhost={facts.name}", f"-vslot={SLOT}", f"-vtimelines={TIMELINES}")
+    found = json.loads(run(data, "psql", "-XqAt", *values, "-d", session, stdin=QUESTIONS))
+    log = data / "pg_wal"
+    names = sorted(each.name for each in log.iterdir())
+    histories = [name for name in names if name.endswith(".history")][-TIMELINES:]
+    oldest = min(name[8:] for name in names if SEGMENT.fullmatch(name))
+    details = {
+        "system": found["system"],
+        "authors": found["authors"] or {},
+        # The last line of a history has the parent timeline, and where this one left it.
+        "forks": {
+            str(int(name[:8], 16)): (log / name).read_text().splitlines()[-1].split()[:2] for name in histories
+        },
+        "oldest": (int(oldest[:8], 16) << 32) + int(oldest[8:], 16) * facts.segment_mb * 2**20,
+    }
+    position = [found["timeline"], found["lsn"]]
+    return Report(term, found["writes"], False, found["follows"], position, found["until"] or 0.0, details)

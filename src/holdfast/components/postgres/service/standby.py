@@ -1,0 +1,63 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""What a database does at two sites: pure rules. `tests/test_sites_model.py` checks them in every order of events."""
+
+from collections.abc import Collection, Mapping
+
+from holdfast.model.sites import Report, Term
+
+Reports = Mapping[str, Report]
+
+
+def may_write(term: Term, near: Collection[str], far: Collection[str], reports: Reports) -> bool:
+    """Tell whether the standby cluster of the site in charge may be promoted; ``near`` are its members.
+
+    In a planned switch every member of the other site must be fenced, as any may have led last. And every member here
+    must have all of their log, as any may lead next.
+    """
+    if term.lost:
+        return not any(reports[host].writes for host in far if host in reports)
+    known = {host: each for host, each in reports.items() if each.term == term.number}
+    if not all(host in known for host in (*near, *far)) or not all(known[host].fenced for host in far):
+        return False
+    return min(known[host].position for host in near) >= max(known[host].position for host in far)
+
+
+def writer(term: Term, far: Reports) -> str:
+    """Return the member of the other site that writes in a term, "" unless there is exactly one."""
+    found = [host for host, each in far.items() if each.writes and each.term == term.number]
+    return found[0] if len(found) == 1 else ""
+
+
+def ahead(own: Report, far: Reports) -> str:
+    """Return the fenced member of the other site that has most log, "" unless it has more than this one."""
+    found = [host for host, each in far.items() if each.fenced and each.position > own.position]
+    return max(found, key=lambda host: (far[host].position, host), default="")
+
+
+def collision(own: Report, other: Report) -> str:
+    """Return a timeline number that stands for different histories at two members, "" when there is none.
+
+    Patroni and pg_rewind take equal numbers for equal histories. But both sites count on by themselves while they are
+    apart. Then the timeline began at another position, or at least another host wrote its heartbeats.
+    """
+    pairs = ((own.details[key], other.details[key]) for key in ("forks", "authors"))
+    return next(
+        (str(each) for ours, theirs in pairs for each in ours if theirs.get(each, ours[each]) != ours[each]), ""
+    )
+
+
+def is_cut_off(own: Report, other: Report) -> bool:
+    """Tell whether the log that a member needs next is gone at the one that it should follow."""
+    return not own.follows and own.position[1] < int(other.details["oldest"])
+
+
+def has_diverged(own: Report, other: Report) -> bool:
+    """Tell whether a member has replayed log that is not in the history of another one."""
+    (timeline, lsn), later = own.position, other.position[0]
+    while later > timeline and str(later) in other.details["forks"]:
+        parent, fork = other.details["forks"][str(later)]
+        if int(parent) == timeline:
+            high, low = fork.split("/")
+            return lsn > (int(high, 16) << 32) + int(low, 16)
+        later = min(int(parent), later - 1)
+    return later < timeline

@@ -1,0 +1,59 @@
+"""What a member has besides in a cluster with two sites; `service/site.py` does the work."""
+
+import json
+from typing import Any
+
+from holdfast.components.postgres.names import own_names
+from holdfast.model.component import Context
+from holdfast.model.parts import Effect, File, Part, Unit
+from holdfast.model.programs import digest, shared
+from holdfast.model.sites import REPORTS
+from holdfast.model.spec import Host
+from holdfast.model.templates import render
+
+SITE_MODULES = ("heartbeat", "site", "standby")
+# Keeps the log for the other site on all members, so that it outlives a failover. A standby cluster has none.
+SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
+
+
+def far_peers(context: Context) -> tuple[Host, ...]:
+    """Return the hosts of this database at the other site."""
+    other = context.spec.other
+    return tuple(map(other.host, other.layers[context.layer.name].hosts)) if other else ()
+
+
+def site_command(context: Context) -> str:
+    """Return how `service/site.py` is called, but for its verb; "" without sites."""
+    names = own_names(context)
+    return " ".join((*names.program("site"), f"{names.folder}/site.json")) if context.spec.sites else ""
+
+
+def site_parts(context: Context, programs: tuple[Part, ...]) -> tuple[Part, ...]:
+    """Return the service that follows the term; it restarts when its ``programs`` change."""
+    if not context.spec.sites:
+        return ()
+    names, layer = own_names(context), context.layer.name
+    unit = f"{names.runtime}-site.service"
+    settings = {
+        "layer": layer,
+        "site": context.host.site,
+        "near": [host.name for host in context.peers],
+        "far": {host.name: host.address for host in far_peers(context)},
+        "shared": [names.dynamic, names.restart],
+    }
+    service = render(
+        __package__,
+        "site.service.j2",
+        layer=layer,
+        command=site_command(context),
+        reports=REPORTS.removeprefix("/run/"),
+        digest=digest((*programs, shared("holdfast.model.sites"))),
+    )
+    before_start = render(__package__, "site.conf.j2", command=site_command(context))
+    return (
+        # In force from the next start on: a site that is added restarts no database.
+        File(f"/etc/systemd/system/{names.unit}.d/site.conf", before_start),
+        File(f"{names.folder}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART),
+        File(f"/etc/systemd/system/{unit}", service, unit=unit, effect=Effect.RESTART),
+        Unit(unit),
+    )

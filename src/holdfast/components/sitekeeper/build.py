@@ -1,0 +1,73 @@
+"""The service that keeps the term on every host, and the gate for programs of applications."""
+
+import json
+from dataclasses import asdict
+
+from holdfast.model.component import Context, Declaration, Peer
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, value
+from holdfast.model.programs import LIBRARY, digest, launcher, package, shared
+from holdfast.model.sites import GATE, IN_CHARGE, Term
+from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.templates import render
+
+NAME, PURPOSE, PORT = "holdfast-site", "site", 8470
+UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
+PACKAGE, MODULES = "site_tool", ("__init__", "__main__", "gate", "peers")
+COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
+
+
+def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
+    """Every host that has a site."""
+    return tuple(host.name for host in spec.hosts if host.site)
+
+
+def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Each host hears all others, at both sites."""
+    return Declaration(peers=(Peer(PORT, "which site is in charge", between_sites=True),), identities=(PURPOSE,))
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host."""
+    programs = (*package(__package__, PACKAGE, MODULES), shared("holdfast.model.sites"))
+    unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=digest(programs))
+    own = f"pki/{PURPOSE}/{context.host.name}"
+    return (
+        Package("python3"),
+        User(NAME),
+        Directory(FOLDER, group=NAME, mode=0o750),
+        File(f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
+        File(f"{FOLDER}/host.crt", value(f"{own}.crt")),
+        File(f"{FOLDER}/host.key", value(f"{own}.key"), group=NAME, mode=0o640, sensitive=True),
+        *programs,
+        launcher("site-tool", f"{PACKAGE} "),
+        File(GATE, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
+        File(COMMAND[1], _settings(context), unit=UNIT, effect=Effect.RESTART),
+        File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RESTART),
+        Unit(UNIT),
+    )
+
+
+def _settings(context: Context) -> str:
+    spec = context.spec
+    assert spec.other
+    settings = {
+        "host": context.host.name,
+        "site": context.host.site,
+        "sites": [each.name for each in spec.sites],
+        "near": {host.name: host.address for host in spec.hosts},
+        "far": {host.name: host.address for host in spec.other.hosts},
+        "layers": list(followers(spec)),
+        "port": PORT,
+        "tls": FOLDER,
+    }
+    return json.dumps(settings, indent=1) + "\n"
+
+
+def followers(spec: Spec) -> dict[str, tuple[str, ...]]:
+    """Return the layers whose data follow, each with its hosts at one site."""
+    return {layer.name: layer.hosts for layer in spec.of_kind("database")}
+
+
+def begin_term(term: Term) -> tuple[str, ...]:
+    """Return the command that gives a host a new term. It passes that on to all others."""
+    return ("setpriv", f"--reuid={NAME}", f"--regid={NAME}", "--clear-groups", *COMMAND, json.dumps(asdict(term)))

@@ -1,0 +1,62 @@
+"""What the answers of its probes mean."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from holdfast.model import sites
+from holdfast.model.sites import View
+from holdfast.model.watch import Output, Reading, State
+
+# A heartbeat is written, read and passed on once a second each; more than this is lag.
+READY_S = 10.0
+Layers = Mapping[str, Sequence[str]]
+
+
+def read_site(output: Output, site: str, near: Layers, far: Layers) -> Reading:
+    """Read the host's clock, and its view below. ``near`` and ``far``: hosts by layer, here and at the other site."""
+    if output.exit_code:
+        return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
+    clock, _, text = output.stdout.partition("\n")
+    now, view = float(clock), sites.read_view(text)
+    if now - view.at > sites.FRESH_S:
+        return Reading(State.DOWN, reason=f"has not looked for {now - view.at:.0f} s: it would miss a switch")
+    own = view.term.site == site
+    standby = far if own else near
+    writing = [
+        name for name, hosts in near.items() if any(each.writes for each in view.reports(name, hosts).values())
+    ]
+    late = "; ".join(_late(view, standby))
+    facts = {
+        sites.TERM: str(view.term.number),
+        sites.SITE: view.term.site,
+        sites.WRITING: ", ".join(writing),
+        sites.AWAITED: ", ".join(name for name in near if name not in writing),
+        sites.NOT_READY: late,
+        "standby ready": str(int(not late)),
+        **dict(_lag(view, standby)),
+    }
+    if own and not view.in_charge:
+        reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
+        remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
+        return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
+    # Only a warning: the site in charge must stay changeable without the other one.
+    warning = late and f"the standby site is not ready: {late}"
+    return Reading(State.OK, "in charge" if own else "standby site", facts=facts, warning=warning)
+
+
+def _lag(view: View, standby: Layers) -> Iterator[tuple[str, str]]:
+    for layer, hosts in standby.items():
+        if until := max((each.until for each in view.reports(layer, hosts).values()), default=0.0):
+            yield sites.UNTIL + layer, f"{until:.3f}"
+            yield sites.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
+
+
+def _late(view: View, standby: Layers) -> Iterator[str]:
+    for layer, hosts in standby.items():
+        reports = view.reports(layer, hosts)
+        for host in hosts:
+            if host not in reports:
+                yield f"nothing is heard of {layer} on {host}"
+            elif not reports[host].follows or reports[host].term != view.term.number:
+                yield f"{layer} on {host} does not follow"
+            elif view.at - reports[host].until > READY_S:
+                yield f"{layer} on {host} is more than {READY_S:.0f} s behind"

@@ -1,0 +1,15 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""Empties the cache of a site that is no longer in charge: cache-tool flush FACTS"""
+
+import sys
+
+from .cache import Cache, carry_out
+
+
+def flush(cache: Cache) -> None:
+    """Remove all keys: they would be out of date when this site takes over again. Raises Refused."""
+    cache.ask(cache.find_primary()[0].primary, cache.facts.port, "operator", "FLUSHALL", "ASYNC")
+
+
+if __name__ == "__main__":
+    carry_out(flush, *sys.argv[1:])

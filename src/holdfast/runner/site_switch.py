@@ -1,0 +1,100 @@
+"""The switch to the other site. The operator only begins a new term; the servers do the rest by themselves."""
+
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+
+from holdfast.design.design import Design
+from holdfast.design.judge import newest_term
+from holdfast.model import sites
+from holdfast.model.member import Member
+from holdfast.model.sites import Term
+from holdfast.model.task import Task
+from holdfast.model.watch import Reading, State
+from holdfast.runner.operation import Operation
+from holdfast.runner.site import RunError
+
+Readings = Mapping[Member, Reading]
+_CACHES = "caches start empty, with the sessions and queued jobs in them"
+
+
+def keepers(design: Design) -> tuple[Member, ...]:
+    """Return the members that keep the term; `switch` needs their readings."""
+    return tuple(each for each in design.members if design.components[each.component].leading.begin_term)
+
+
+def in_charge(readings: Readings) -> str:
+    """Return the site that is in charge, "" when no reading tells."""
+    return newest_term(readings).site
+
+
+def switch(design: Design, to: str, lost: bool, readings: Readings) -> Operation:
+    """Return how a site comes to be in charge; ``lost``: without the other one. Raises RunError when it cannot."""
+    heard = {each: readings[each] for each in keepers(design) if sites.TERM in readings[each].facts}
+    near = {each: reading for each, reading in heard.items() if design.spec.host(each.host).site == to}
+    far = {each: reading for each, reading in heard.items() if each not in near}
+    other = next(each.name for each in design.spec.sites if each.name != to)
+    if 2 * len(near) <= len(design.spec.at(to).hosts):
+        raise RunError(f"most hosts of {to} must answer for it to take over; holdfast status says what is wrong")
+    now = newest_term(heard)
+    # The same command again goes on with its term. Only giving the other site up in the middle needs a new one.
+    again = now.site == to and (not lost or all(_serves(each, now) for each in near.values()))
+    term = now if again else Term(now.number + 1, to, lost)
+    if not again and not lost and (reasons := list(_obstacles(design, heard))):
+        way = f"Nothing was changed. If {other} is gone: holdfast site switch {to} --lost {other}"
+        raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{way}")
+    command = design.components[min(near).component].leading.begin_term
+    assert command
+    promote = Task(
+        min(near),
+        command(term),
+        what=f"term {term.number}: {to} takes over from {other}",
+        why=_loss(near, to, other) if lost else f"{other} stops writing, {to} gets all of its log, then writes",
+        interrupts=_CACHES if lost else f"writes wait for some seconds; {_CACHES}",
+        late=lambda found: [each for each in near if not _serves(found[each], term)],
+    )
+    fence = (_fence(far, command(term), term, other),) if lost and far else ()
+    return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
+
+
+def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task:
+    def writes(reading: Reading) -> bool:
+        return reading.facts.get(sites.TERM) != str(term.number) or bool(reading.facts[sites.WRITING])
+
+    return Task(
+        min(far),
+        argv,
+        what=f"term {term.number}: {other} stops serving",
+        why=f"{min(far).host} still answers, and may not hear of it from {term.site}",
+        interrupts=f"nobody can write until {term.site} has taken over",
+        late=lambda found: [each for each in far if writes(found[each])],
+    )
+
+
+def _serves(reading: Reading, term: Term) -> bool:
+    facts = reading.facts
+    return reading.state is State.OK and facts[sites.TERM] == str(term.number) and not facts[sites.AWAITED]
+
+
+def _obstacles(design: Design, heard: Readings) -> Iterator[str]:
+    yield from (f"{each.name} does not answer" for each in keepers(design) if each not in heard)
+    yield from sorted({each.facts[sites.NOT_READY] for each in heard.values()} - {""})
+
+
+def complete_until(readings: Readings) -> dict[str, datetime]:
+    """Return by layer the moment until which the standby site has all that was written."""
+    facts = (each for reading in readings.values() for each in reading.facts.items())
+    found = sorted((float(text), name) for name, text in facts if name.startswith(sites.UNTIL))
+    return {name.removeprefix(sites.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in found}
+
+
+def _loss(near: Readings, to: str, other: str) -> str:
+    known = complete_until(near) if in_charge(near) != to else {}
+    has = [
+        f"{to} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
+        f"{(datetime.now(UTC) - until).total_seconds():.0f} s ago. "
+        for layer, until in known.items()
+    ]
+    return "".join(has) + (
+        f"What only {other} has is lost. If {other} still runs where neither {to} nor this computer reaches it, "
+        "both sites will write: make sure that it is off"
+    )

@@ -1,0 +1,182 @@
+"""Two sites, 20 ms apart: the second one is added, takes over and hands back, and outlives the first one."""
+
+import random
+import re
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from holdfast.drills.history import Kind, of_kind
+from holdfast.lab import cuts, power
+from holdfast.model.sites import IN_CHARGE
+from lab.cluster import LabCluster, lab_cluster
+from lab.customers import Customers
+from lab.figures import Measured
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+SOUTH = """\
+  z: {address: 10.92.0.11, site: south}
+sites: {north: {}, south: {standby: true, vip: 10.92.0.100}}
+"""
+FILE = f"""\
+name: sites
+hosts:
+  a: 10.91.0.11
+  b: 10.91.0.12
+  c: 10.91.0.13
+{SOUTH}\
+layers:
+  edge: {{vip: 10.91.0.100}}
+  app:
+    source: examples/shop
+    command: python3 -m shop
+    packages: [uvicorn, python3-starlette, python3-psycopg, python3-psycopg-c, python3-redis, python3-jinja2]
+    workers: {{idle: {{command: sleep 86400}}}}
+  database: {{early_failover: true}}
+  cache: {{}}
+  backup: {{}}
+"""
+APPLY_S, FOLLOWS_S = 900.0, 240.0
+DATA = "/var/lib/postgresql/17/sites"
+
+
+def hosts_at(cluster: LabCluster, site: str) -> list[str]:
+    return [host.name for host in cluster.design.spec.at(site).hosts]
+
+
+def customers_at(cluster: LabCluster, site: str) -> Customers:
+    return Customers(f"https://{cluster.design.spec.at(site).entry.vip}", cluster.authority, 5, 5)
+
+
+def sql(cluster: LabCluster, host: str, text: str, check: bool = True) -> str:
+    return cluster.inside(
+        host, "runuser", "-u", "postgres", "--", "psql", "-XqAtd", "app", stdin=text, check=check
+    ).strip()
+
+
+def working(cluster: LabCluster) -> list[str]:
+    """Return the hosts on which the application's worker runs."""
+    return [host for host in cluster.hosts if cluster.inside(host, "pgrep", "-xf", "sleep 86400", check=False)]
+
+
+def until(condition: Callable[[], object]) -> None:
+    begun = time.monotonic()
+    while not condition():
+        assert time.monotonic() - begun < FOLLOWS_S
+        time.sleep(1)
+
+
+def switch(cluster: LabCluster, *words: str) -> str:
+    done = cluster.holdfast("site", "switch", *words, "-y")
+    return " ".join((done.stdout + done.stderr).split())
+
+
+@contextmanager
+def apart(cluster: LabCluster) -> Iterator[None]:
+    """Cut the link between the sites."""
+    pairs = tuple(pair for host in hosts_at(cluster, "north") for pair in ((host, "z"), ("z", host)))
+    cut = cuts.cut(cluster.lab.plan, pairs)
+    subprocess.run(cut.inject, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(cut.heal, check=True)
+
+
+def add_south(cluster: LabCluster) -> None:
+    cluster.edit(SOUTH, "")
+    cluster.holdfast("apply", "-y", timeout_s=APPLY_S)
+    cluster.file.write_text(cluster.spec)
+    cluster.holdfast("apply", "-y", timeout_s=APPLY_S)
+    assert cluster.healthy()["sites"]["in_charge"] == "north"
+    assert working(cluster) == hosts_at(cluster, "north")
+
+
+def there_and_back(cluster: LabCluster, measured: Measured, times: int = 10) -> None:
+    """Each switch is killed at a random moment and given again. Customers stay at north's address."""
+    chance = random.Random(32)
+    with customers_at(cluster, "north") as customers:
+        for site in ("south", "north") * (times // 2):
+            customers.shop_calmly(1)
+            with cluster.running("site", "switch", site, "-y"):
+                time.sleep(chance.uniform(1, 8))
+            switch(cluster, site)
+            assert cluster.healthy(FOLLOWS_S)["sites"]["in_charge"] == site
+        customers.shop_calmly()
+    measured("planned switches: orders, none lost or doubled", customers.assert_nothing_lost())
+    measured("planned switches: pauses (s)", " ".join(f"{each:.1f}" for each in customers.write_pauses_s(1.5)))
+    # Every leader writes heartbeats, so two at once would have ended in a rewind or a new copy.
+    for host in cluster.hosts:
+        assert not cluster.inside(host, "sh", "-c", f"ls -d {DATA}.* /var/lib/postgresql/evidence/*", check=False)
+
+
+def lose_north(cluster: LabCluster, measured: Measured) -> None:
+    """North loses power among customers; south has all that the command says it has."""
+    north = hosts_at(cluster, "north")
+    with customers_at(cluster, "south") as customers:
+        customers.shop_calmly()
+        for cut in [subprocess.Popen(power.argv("off", cluster.lab.plan.name, host)) for host in north]:
+            assert cut.wait() == 0
+        begun = time.monotonic()
+        said = switch(cluster, "south", "--lost", "north")
+        customers.shop_calmly()
+    orders = [each for each in of_kind(customers.history, Kind.WRITE) if each.ok]
+    back_s = min(each.ended_s for each in orders if each.ended_s > begun + 1) - begun
+    lost = [each.ended_s for each in orders if (each.key, each.order) not in customers.orders]
+    announced = datetime.fromisoformat(re.findall(r"until (\S+ \S+) UTC", said)[0]).replace(tzinfo=UTC)
+    complete_s = announced.timestamp() - time.time() + time.monotonic()
+    measured("site lost: from the command to the first order (s)", back_s)
+    measured("site lost: acknowledged orders lost", len(lost))
+    assert back_s < 60
+    assert all(complete_s < each < complete_s + 1 for each in lost)
+
+
+def north_returns(cluster: LabCluster, measured: Measured) -> None:
+    """It reaches nobody at first, and serves nothing. Then it follows by itself, and takes over again."""
+    north = hosts_at(cluster, "north")
+    with apart(cluster):
+        cluster.power("on", *north)
+        # Longer than Patroni needs to elect a leader after a power cut.
+        for _ in range(10):
+            time.sleep(3)
+            for host in north:
+                cluster.inside(host, "test", "!", "-e", IN_CHARGE)
+                assert sql(cluster, host, "SELECT pg_is_in_recovery()", check=False) != "f"
+        assert working(cluster) == ["z"]
+    measured("site lost: from its return until it follows (s)", cluster.ready(FOLLOWS_S))
+    cluster.holdfast("plan", "--exit-code")
+    switch(cluster, "north")
+    cluster.ready(FOLLOWS_S)
+
+
+def equal_timelines(cluster: LabCluster) -> None:
+    """North elects a leader while the sites are apart, and south is promoted: both count on to the same number."""
+    north, timeline = hosts_at(cluster, "north"), "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+    leader = cluster.leader("postgres")
+    with apart(cluster):
+        cluster.inside(leader, "systemctl", "restart", "patroni")
+        until(lambda: any(sql(cluster, host, timeline, check=False) for host in north))
+        theirs = sql(cluster, cluster.leader("postgres"), f"CREATE TABLE only_north (); {timeline}")
+        assert "without loss" in cluster.holdfast("site", "switch", "south", "-y", expect=1).stderr
+        switch(cluster, "south", "--lost", "north")
+        assert not any(sql(cluster, host, timeline, check=False) for host in north)
+        assert sql(cluster, "z", f"CREATE TABLE only_south (); {timeline}") == theirs
+    cluster.ready(FOLLOWS_S)
+    for host in north:
+        assert sql(cluster, host, "SELECT relname FROM pg_class WHERE relname LIKE 'only%'") == "only_south"
+        cluster.inside(host, "sh", "-c", f"ls {DATA}.diverged-*/pg_wal/{theirs}.history")
+
+
+def test_a_second_site_takes_over_and_hands_back(tmp_path: Path, measured: Measured) -> None:
+    with lab_cluster(tmp_path, FILE) as cluster:
+        add_south(cluster)
+        there_and_back(cluster, measured)
+        lose_north(cluster, measured)
+        north_returns(cluster, measured)
+        equal_timelines(cluster)
