@@ -45,7 +45,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DrillRecord:
 
     monkeypatch.setattr(Injector, "inject", inject)
     monkeypatch.setattr(Injector, "heal", heal)
-    monkeypatch.setattr(drill, "applications", lambda _design, _ca: visited)
+    monkeypatch.setattr(drill, "applications", lambda *_: visited)
     monkeypatch.setattr(drill, "Monitor", partial(monitor.Monitor, status_period_s=0.3))
     monkeypatch.setattr(monitor, "PAUSE_S", 0.5)
     for name, value_s in {"CALM_S": 1.0, "AFTER_S": 0.1, "QUIET_S": 0.1}.items():

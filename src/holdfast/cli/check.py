@@ -10,6 +10,7 @@ from holdfast.design.design import plain
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
 from holdfast.design.load import explain, weaknesses
+from holdfast.design.site_findings import site_findings
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
 from holdfast.views.words import counted
@@ -24,7 +25,7 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    found = weaknesses(file, spec)
+    found = (*weaknesses(file, spec), *site_findings(design))
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -37,8 +38,9 @@ def check(
         data["settings"] = as_json(rows)
         data["members"] = [member.name for member in design.members]
     if failures:
+        first = design.at(spec.sites[0].name) if spec.sites else design
         singles, doubles = (
-            tuple(cost_of(design, each) for each in kind(design)) for kind in (single_failures, double_failures)
+            tuple(cost_of(first, each) for each in kind(first)) for kind in (single_failures, double_failures)
         )
         data["failures"] = [each.as_json() for each in (*singles, *doubles)]
     if output is Format.TEXT and show_all:

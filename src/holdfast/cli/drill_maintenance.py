@@ -11,10 +11,11 @@ from tempfile import TemporaryDirectory
 
 from holdfast.cli.common import cluster_of
 from holdfast.design.design import Design, make_design
+from holdfast.design.judge import UNREACHABLE
 from holdfast.design.load import source_digest, source_files
 from holdfast.drills.faults.targets import is_further, offering
 from holdfast.drills.maintenance import Maintenance, UnderWay
-from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
+from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SITE_FAILOVER, SITE_SWITCH, SWITCHOVER
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
@@ -24,8 +25,9 @@ from holdfast.runner.operation import handover
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site import GateError, RunError
+from holdfast.runner.site_switch import in_charge, keepers, switch
 
-GATE_S = 60.0
+GATE_S, SITE_GATE_S = 60.0, 120.0
 # What does not start will not start later either.
 BAD_GATE_S = 15.0
 NOTE = "holdfast-drill.txt"
@@ -48,7 +50,37 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         found[BAD_RELEASE] = Maintenance(application.release_badly, application.mend)
     if application.files():
         found[APPLY] = Maintenance(application.apply, application.mend)
+    if design.spec.sites:
+        for name in (SITE_SWITCH, SITE_FAILOVER):
+            trip = _RoundTrip(cluster_of(file, design, SITE_GATE_S), lost=name == SITE_FAILOVER)
+            found[name] = Maintenance(trip.there, trip.back)
     return found
+
+
+@dataclass(slots=True)
+class _RoundTrip:
+    """A switch to the other site, and a planned one back. ``home``: the site that was in charge before."""
+
+    cluster: Cluster
+    lost: bool
+    home: str = ""
+
+    async def there(self, under_way: UnderWay) -> None:
+        """Do what ``holdfast site switch`` does, including its wait for silent hosts. Raises RunError."""
+        design = self.cluster.design
+        readings = await self.cluster.observe(keepers(design))
+        self.home = in_charge(readings)
+        other = next(each.name for each in design.spec.sites if each.name != self.home)
+        silent = frozenset(member.host for member, each in readings.items() if each.facts == UNREACHABLE)
+        cluster = _heard(replace(self.cluster, without=silent), under_way)
+        await cluster.carry_out(switch(design, other, self.lost, readings))
+
+    async def back(self) -> None:
+        """Put the first site in charge again. Raises RunError when it does not follow."""
+        design = self.cluster.design
+        readings = await self.cluster.observe(keepers(design))
+        if self.home not in ("", in_charge(readings)):
+            await self.cluster.carry_out(switch(design, self.home, False, readings))
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +185,10 @@ def _heard(cluster: Cluster, under_way: UnderWay) -> Cluster:
 
 
 async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
-    await cluster.carry_out(handover(cluster.design, members[0].component, "", await cluster.observe(members)))
+    design = cluster.design
+    site = in_charge(await cluster.observe(keepers(design))) if design.spec.sites else ""
+    own = design.at(site).of(members[0].component)
+    await cluster.carry_out(handover(design, members[0].component, "", await cluster.observe(own)))
 
 
 def _cut_off(_digest: str, folder: Path) -> None:

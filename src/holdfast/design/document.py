@@ -17,7 +17,7 @@ from pydantic import (
     WithJsonSchema,
 )
 
-from holdfast.model.spec import Durability
+from holdfast.model.spec import Durability, SitePromises
 from holdfast.model.ssh_keys import public_key
 from holdfast.model.words import Address, WordError, matching, shown
 
@@ -191,6 +191,21 @@ class LayerEntry(Section):
     )
 
 
+class SitePromisesEntry(Section):
+    """What the loss of a site may cost; the drill site-lost measures it."""
+
+    rto: Rto = Field(
+        default=SitePromises().rto_s,
+        json_schema_extra={"default": "60s"},
+        description="The longest outage, if you give the command at once. DNS caches add to it.",
+    )
+    rpo: Annotated[Duration, AfterValidator(_positive("commits do not wait for the other site"))] = Field(
+        default=SitePromises().rpo_s,
+        json_schema_extra={"default": "5s"},
+        description="How much of the latest acknowledged data may be lost.",
+    )
+
+
 class PromisesEntry(Section):
     """What the owner of the cluster was promised; drills measure it."""
 
@@ -211,6 +226,7 @@ class PromisesEntry(Section):
         "commits. availability: one replica too, as long as there is one. protection: one replica always; without "
         "one, writes stop.",
     )
+    site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="For a file with two sites.")
 
 
 OperatorName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop"))]

@@ -14,6 +14,7 @@ from holdfast.design.document import (
     PatchEntry,
     PromisesEntry,
     SiteEntry,
+    SitePromisesEntry,
     SshEntry,
     duration,
 )
@@ -96,6 +97,9 @@ def _rest(spec: Spec) -> Iterator[Row]:
     yield ("promises", "rto"), duration(promises.rto_s), _doc(PromisesEntry, "rto")
     yield ("promises", "rpo"), duration(promises.rpo_s), _doc(PromisesEntry, "rpo")
     yield ("promises", "durability"), promises.durability.value, _doc(PromisesEntry, "durability")
+    if spec.sites:
+        yield ("promises", "site", "rto"), duration(spec.site_promises.rto_s), _doc(SitePromisesEntry, "rto")
+        yield ("promises", "site", "rpo"), duration(spec.site_promises.rpo_s), _doc(SitePromisesEntry, "rpo")
     yield ("ssh", "user"), ssh.user, _doc(SshEntry, "user")
     yield ("ssh", "port"), ssh.port, _doc(SshEntry, "port")
     yield ("ssh", "key"), ssh.key, _doc(SshEntry, "key")

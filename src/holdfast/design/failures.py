@@ -115,6 +115,11 @@ def _needs(design: Design, component: str) -> frozenset[str]:
 
 def remedy(spec: Spec, components: Mapping[str, Component] | None = None) -> str:
     """Return the smallest change after which losing any one host or zone is over within seconds; "" for none."""
+    # Of two sites the first one must survive that alone: the other takes over only on command.
+    first = spec.by_site[0]
+    spec = replace(
+        first, hosts=tuple(replace(host, site="") for host in first.hosts), sites=(), site=None, other=None
+    )
     if not _lasting(make_design(spec, components)):
         return ""
     for change, better in _changes(spec):

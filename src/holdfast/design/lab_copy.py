@@ -33,6 +33,8 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     The copy uses the sources beside the original. Raises SpecError, and UsageError for a network that does not fit.
     """
     spec, yaml = parse(text, str(file), lambda *_: "0" * 64), YAML()
+    if spec.sites:
+        raise UsageError(f"{file} has two sites, and a copy has one network: copy it without its standby site")
     yaml.preserve_quotes = True
     data = _replaced(yaml.load(text), _addresses(spec, network))
     data["network"] = str(network)

@@ -43,6 +43,7 @@ def _document(found: Mapping[str, Any]) -> Iterator[str]:
     yield _section("sites", found["$defs"]["SiteEntry"], "sites.NAME", found)
     for key in ("promises", "ssh", "drills", "patch"):
         yield _section(key, _resolved(found["properties"][key], found), key, found)
+    yield _section("promises.site", found["$defs"]["SitePromisesEntry"], "promises.site", found)
 
 
 def _layers(found: Mapping[str, Any]) -> Iterator[str]:

@@ -9,7 +9,7 @@ from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.wording import Fault
 from holdfast.model.contract import Component
-from holdfast.model.spec import Host, Layer, Site, Spec
+from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
 
 def site_of(document: Document, host: str) -> str:
@@ -25,6 +25,8 @@ def site_faults(document: Document) -> Iterator[Fault]:
         hint = "write sites: {north: {}, south: {standby: true}}"
         yield Fault(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
+    if not document.sites and "site" in document.promises.model_fields_set:
+        yield Fault(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
     used = {host: site_of(document, host) for host in document.hosts}
     for host, name in used.items():
         if name and name not in document.sites:
@@ -44,7 +46,10 @@ def with_sites(spec: Spec, document: Document) -> Spec:
         found = entry.network or rules.network_of(network, addresses)
         sites.append(Site(name, found, entry.vip or vip or "", entry.standby))
     layers = {name: _at_both(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
-    return replace(spec, network=sites[0].network, hosts=hosts, layers=layers, sites=tuple(sites))
+    promises = SitePromises(document.promises.site.rto, document.promises.site.rpo)
+    return replace(
+        spec, site_promises=promises, network=sites[0].network, hosts=hosts, layers=layers, sites=tuple(sites)
+    )
 
 
 def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:

@@ -5,8 +5,9 @@ import random
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 
-from holdfast.design.judge import Status, what_is_wrong
+from holdfast.design.judge import HEALTHY, Status, judge, what_is_wrong
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.clients.loads import Loads
@@ -44,7 +45,10 @@ class DrillError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class DrillRun:
-    """What was done and seen in a drill, on its clock: the raw material of its judgement."""
+    """What was done and seen in a drill, on its clock: the raw material of its judgement.
+
+    ``gone_s``: when the operator gave a site up, if that happened.
+    """
 
     scenario: Scenario
     seed: int
@@ -59,6 +63,7 @@ class DrillRun:
     unread: Mapping[str, str]
     loads: Loads
     seen: Observations
+    gone_s: float | None
 
 
 async def run_drill(environment: Environment, scenario: Scenario, seed: int, *, shop_only: bool = False) -> DrillRun:
@@ -87,16 +92,7 @@ class _Drill:
         self._begun_s = time.monotonic()
         self.environment, self.scenario, self.seed = environment, scenario, seed
         self.say, design, connect = environment.say, environment.design, environment.connect
-        self.loads = Loads(
-            design,
-            environment.values,
-            connect,
-            applications(design, environment.ca),
-            environment.ca,
-            f"{scenario.name[:24]}-{seed}",
-            clock=self.clock,
-            shop_only=shop_only,
-        )
+        self.shop_only, self.site = shop_only, ""
         self.monitor = Monitor(
             design, connect, hidden=environment.hidden, hypervisor=bool(environment.hypervisor), clock=self.clock
         )
@@ -108,12 +104,34 @@ class _Drill:
         self.diagnoses: list[str] = []
         self.fault_s = self.healed_s = 0.0
         self.lasting = False
+        self.gone_s: float | None = None
         self.whole_after_s: float | None = None
         self.stop, self.stopped = asyncio.Event(), ""
 
     def clock(self) -> float:
         """Return the seconds since the beginning."""
         return time.monotonic() - self._begun_s
+
+    @cached_property
+    def loads(self) -> Loads:
+        """The clients. They are made when it is known which site is in charge."""
+        environment, scenario = self.environment, self.scenario
+        design = environment.design if scenario.both_sites else environment.design.at(self.site)
+        return Loads(
+            design,
+            environment.values,
+            environment.connect,
+            applications(design, environment.ca, self.site),
+            environment.ca,
+            f"{scenario.name[:24]}-{self.seed}",
+            clock=self.clock,
+            shop_only=self.shop_only,
+            ledgers_only=scenario.loses_site,
+        )
+
+    def _is_good(self, status: Status, since_s: float) -> bool:
+        """Customers do not depend on a standby site, but a drill of both sites does."""
+        return status.health == HEALTHY if self.scenario.both_sites else status.good_after(self.clock() - since_s)
 
     # Prepare
 
@@ -131,11 +149,12 @@ class _Drill:
 
     async def _until_healthy(self) -> None:
         begun_s = self.clock()
-        while (status := self.monitor.status) is None or not status.good_after(self.clock() - begun_s):
+        while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
             if self.clock() - begun_s > READY_S:
                 raise DrillError(f"the cluster is not healthy, so nothing could be shown: {what_is_wrong(status)}")
             self.environment.live(f"waiting for a healthy cluster ({what_is_wrong(status)})")
             await asyncio.sleep(POLL_S)
+        self.site = status.term.site if status.term else ""
 
     async def _until_served(self) -> None:
         """Wait until clients are served in time: gaps of a cluster that is too slow for them are not the fault's."""
@@ -157,7 +176,7 @@ class _Drill:
         self.fault_s = self.clock()
         guard = asyncio.create_task(self._guard())
         tasks = [
-            self.maintenance.start(),
+            *(() if self.scenario.loses_site else (self.maintenance.start(),)),
             *(
                 asyncio.create_task(self._inject_planned(number, planned, self.monitor.status))
                 for number, planned in enumerate(self.scenario.faults)
@@ -177,7 +196,7 @@ class _Drill:
     async def _inject_planned(self, number: int, planned: PlannedFault, status: Status | None) -> None:
         """Wait until a fault is due, inject it, and undo it when its time is over."""
         begun_s = self.fault_s
-        if self.scenario.during:
+        if self.scenario.during and not self.scenario.loses_site:
             await self.maintenance.under_way.wait()
             begun_s = self.clock()
         await self._until(begun_s + planned.at_s)
@@ -193,7 +212,8 @@ class _Drill:
         assert status is not None
         design, fault = self.environment.design, self.environment.faults[planned.fault]
         word = planned.target or fault.target
-        hosts = resolve(word, design, status, self.draw)
+        own = design.at(self.site)
+        hosts = resolve(word, own, judge(own, dict(status.members)), self.draw)
         named, everyone = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
         injections = fault.injections(Targets(hosts, everyone), self.environment.hypervisor)
         if not injections:
@@ -205,17 +225,25 @@ class _Drill:
         title, asked_s = fault.title.format(hosts=named), self.clock()
         self.say(f"{asked_s:6.1f} s  {title}")
         by_id = {f"{self.seed}-{number}-{index}-{fault.name}"[:100]: each for index, each in enumerate(injections)}
-        undo_after_s = hold_s + SWITCH_S
+        undo_after_s = hold_s + SWITCH_S + (self.environment.stop_s if self.scenario.loses_site else 0.0)
         took_s = await asyncio.gather(*(self.injector.inject(each, id, undo_after_s) for id, each in by_id.items()))
         to_s = self.clock()
         # On a busy computer the undoing takes seconds to be armed, and nothing is broken before.
         from_s = max(asked_s, to_s - max(took_s))
-        evidence = await self._evidence(injections, from_s, hold_s)
+        held_from_s = await self._give_site_up() if self.scenario.loses_site else from_s
+        evidence = await self._evidence(injections, held_from_s, hold_s)
         by_switch = await asyncio.gather(*(self.injector.heal(each, id) for id, each in by_id.items()))
         if hold_s:
             self.lasting, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
         return InjectedFault(fault.name, title, word, hosts, from_s, to_s, evidence, any(by_switch))
+
+    async def _give_site_up(self) -> float:
+        """Let the other site take over; return when the operator's command has ended."""
+        self.gone_s = self.clock()
+        await self.maintenance.start()
+        self.say(f"{self.clock():6.1f} s  {self.maintenance.result.text}")
+        return self.clock()
 
     async def _evidence(self, injections: tuple[Injection, ...], from_s: float, hold_s: float) -> tuple[str, ...]:
         """Return the evidence of a fault, when its time is over."""
@@ -266,12 +294,7 @@ class _Drill:
             if (status := self.monitor.status) is not before:
                 before, fresh = status, fresh + 1
             # The first status after healing may have been asked before it.
-            if (
-                fresh >= 2
-                and status is not None
-                and status.good_after(self.clock() - self.healed_s)
-                and self._steady()
-            ):
+            if fresh >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
                 return self.clock() - self.healed_s
             await self._watch(POLL_S, f"coming back: {what_is_wrong(status)}")
         self.say(f"not whole after {limit_s:.0f} s: {what_is_wrong(self.monitor.status)}")
@@ -319,6 +342,7 @@ class _Drill:
             unread=unread,
             loads=self.loads,
             seen=seen,
+            gone_s=self.gone_s,
         )
 
     async def clean_up(self) -> None:

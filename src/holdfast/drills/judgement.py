@@ -1,6 +1,6 @@
 """From what a drill saw to its record: what was promised, what was measured, what that shows. Pure."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
@@ -9,12 +9,14 @@ from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.register import check_register
+from holdfast.drills.check.tail import lost_tail, recovery_point_s, without_tail
+from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.check.verdict import overall
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
 from holdfast.drills.history import History, Kind, Outcome, Request, of_application, without_application
 from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import CheckResult, DrillRecord, LatencyPoint, Moment, PathNumbers, Promise, Verdict
-from holdfast.drills.scenario import Scenario
+from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
 # A cache that replicates without waiting may lose what it acknowledged when its primary was failing already: one that
 # is alone refuses writes after 3 s (a lag of 1 in whole seconds, looked at once a second), and half a second for
@@ -31,14 +33,21 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
     paths = drill.loads.numbers(drill.fault_s if drill.faults or drill.scenario.during else None)
     checks = all_checks(drill)
     safety, reason = safety_of(drill, checks)
-    pause_s, promised_s = drill.scenario.pause_s, design.spec.promises.rto_s
+    promised = (
+        design.spec.site_promises if drill.scenario.during in (SITE_SWITCH, SITE_FAILOVER) else design.spec.promises
+    )
+    pause_s, promised_s = drill.scenario.pause_s, promised.rto_s
     rto_s = min(pause_s or promised_s, promised_s)
     room = ROOM if rto_s < promised_s else 1.0
     promises = (
         *recovers_in_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, room),
         *(no_request_fails(drill.loads.histories) if pause_s else ()),
         *writing_stops(drill, paths),
-        *loses_nothing(paths, safety),
+        *(
+            loses_nothing(paths, safety)
+            if drill.gone_s is None
+            else loses_little(_ledgers(drill).values(), drill.gone_s, promised.rpo_s, safety)
+        ),
         *one_leader_at_a_time(drill),
         *served_by_two(drill.seen.overlaps, paths, drill.loads.histories),
         *(leader_stays(_sql_writes(drill)) if drill.scenario.stays else ()),
@@ -74,13 +83,11 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
 def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
     """Return what every checker says of every history, and the readings that could not be had."""
     loads, failures_s = drill.loads, tuple((each.from_s, each.to_s) for each in drill.faults)
+    ledgers = _ledgers(drill)
+    if drill.gone_s is not None:
+        ledgers = {name: without_tail(each, drill.gone_s) for name, each in ledgers.items()}
     checked = (
-        *(
-            result
-            for application, each in loads.fronts.items()
-            for result in _checked(of_application("orders", application), each.history, check_ledger)
-        ),
-        *_checked("sql", loads.ledger.history if loads.ledger else None, check_ledger),
+        *(result for name, each in ledgers.items() for result in _checked(name, each, check_ledger)),
         *_checked("registers", loads.registers.history if loads.registers else None, check_register),
         *_checked("bank", loads.bank.history if loads.bank else None, check_bank),
         *_checked("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
@@ -90,6 +97,12 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
         for member, why in drill.unread.items()
     )
     return (*checked, *unread)
+
+
+def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
+    found = {of_application("orders", name): each.history for name, each in drill.loads.fronts.items()}
+    found["sql"] = drill.loads.ledger.history if drill.loads.ledger else None
+    return {name: each for name, each in found.items() if each}
 
 
 def _checked(name: str, history: H | None, check: Callable[[H], tuple[CheckResult, ...]]) -> tuple[CheckResult, ...]:
@@ -210,6 +223,22 @@ def loses_nothing(paths: Sequence[PathNumbers], safety: Verdict) -> tuple[Promis
     return (promise,) if own else ()
 
 
+def loses_little(
+    ledgers: Collection[LedgerHistory], gone_s: float, rpo_s: float, safety: Verdict
+) -> tuple[Promise, ...]:
+    """Compare what a lost site took with it with the promised recovery point. Any other loss breaks ``safety``."""
+    if not ledgers:
+        return ()
+    lost = sum(write.ok for each in ledgers for write in lost_tail(each, gone_s))
+    acknowledged = sum(write.ok for each in ledgers for write in each.writes)
+    point_s = max(recovery_point_s(each, gone_s) for each in ledgers)
+    measured, verdict = (
+        f"{point_s:.2f} s, {lost} lost of {acknowledged}",
+        Verdict.BROKEN if point_s > rpo_s else safety,
+    )
+    return (Promise("only the site's last writes are lost", f"{rpo_s:g} s", measured, verdict),)
+
+
 def one_leader_at_a_time(drill: DrillRun) -> tuple[Promise, ...]:
     """Return what was seen of roles that only one host may have at a time."""
     seen = drill.seen.violations
@@ -239,7 +268,7 @@ def maintenance_ends(scenario: Scenario, maintenance: MaintenanceResult) -> tupl
     Alone it must come to its end. Under a fault it may fail, but only after it had begun: else nothing was tried.
     """
     name, found = scenario.during, []
-    if name and not scenario.faults:
+    if scenario.loses_site or (name and not scenario.faults):
         verdict = Verdict.BROKEN if maintenance.failed else Verdict.KEPT
         found.append(Promise(f"the {name} comes to its end", "done", maintenance.text, verdict))
     elif maintenance.failed and not maintenance.begun:

@@ -8,6 +8,8 @@ SWITCHOVER = "switchover"
 RELEASE = "release"
 BAD_RELEASE = "bad release"
 APPLY = "apply"
+SITE_SWITCH = "site switch"
+SITE_FAILOVER = "site failover"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +40,7 @@ class Scenario:
     ``stays``: nobody else may take the lead of the database.
     ``pause_s``: of maintenance alone, the longest pause that clients may feel, where it is shorter than the promised
     time to recover; and then no request at the front door may fail. 0: as promised for faults.
+    ``both_sites``: it needs two sites, and has clients at both. Words for hosts always mean the site in charge.
     """
 
     name: str
@@ -51,6 +54,12 @@ class Scenario:
     gives_up: bool = False
     stays: bool = False
     pause_s: float = 0.0
+    both_sites: bool = False
+
+    @property
+    def loses_site(self) -> bool:
+        """Whether the operator answers its one fault by giving the site up, together with its last writes."""
+        return self.during == SITE_FAILOVER
 
 
 def other_seed(seed: int, name: str) -> int:

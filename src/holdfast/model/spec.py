@@ -201,6 +201,14 @@ class Promises:
 
 
 @dataclass(frozen=True, slots=True)
+class SitePromises:
+    """What the loss of a site may cost: seconds of outage when the operator acts at once, and seconds of data."""
+
+    rto_s: float = 60.0
+    rpo_s: float = 5.0
+
+
+@dataclass(frozen=True, slots=True)
 class Ssh:
     """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed."""
 
@@ -243,6 +251,7 @@ class Spec:
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     rotation: Phase = Phase.NONE
     sites: tuple[Site, ...] = ()
+    site_promises: SitePromises = SitePromises()
     site: Site | None = None
     other: "Spec | None" = None
 

@@ -147,6 +147,37 @@ class HttpDoor:
         return _Pool(session, made_s=time.monotonic())
 
 
+@dataclass(slots=True)
+class Doors:
+    """Several addresses of one name. Clients keep to one, and go on to the next when it takes no connection."""
+
+    doors: tuple[HttpDoor, ...]
+    _current: int = 0
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        *,
+        timeout_s: float,
+        data: Any = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> Answer:
+        """Send one request to one address; see `Door.ask`."""
+        asked = self._current
+        try:
+            return await self.doors[asked].ask(method, path, timeout_s=timeout_s, data=data, headers=headers)
+        except (NotSentError, UnansweredError) as error:
+            if asked == self._current and _never_connected(error):
+                self._current = (asked + 1) % len(self.doors)
+            raise
+
+
+def _never_connected(error: Exception) -> bool:
+    """A connection that timed out counts as unanswered, like every timeout; only its cause tells."""
+    return isinstance(error.__cause__, Exception) and isinstance(translated(error.__cause__), NotSentError)
+
+
 def translated(error: Exception) -> NotSentError | UnansweredError | None:
     """Return an error of the HTTP library in our words; None for an error that is not the library's."""
     import aiohttp

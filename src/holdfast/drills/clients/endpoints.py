@@ -11,6 +11,7 @@ from typing import TypeVar
 from holdfast.design.design import Design
 from holdfast.drills.faults.targets import is_further
 from holdfast.model.component import Binding, bound
+from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
 from holdfast.runner.fleet import Connect
@@ -23,22 +24,37 @@ FAREWELL_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """An application as its visitors know it: where they come in, and the first page."""
+    """An application as its visitors know it: where they come in, and the first page.
+
+    ``others``: where they go when the door is gone.
+    """
 
     name: str
     door: HttpDoor
     page: str = "/"
+    others: tuple[HttpDoor, ...] = ()
 
 
-def applications(design: Design, ca: Path) -> tuple[Application, ...]:
-    """Return every application behind the floating address, by its own domain; none without such an address."""
+def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
+    """Return every application behind the floating address, by its own domain; none without such an address.
+
+    With two sites it has the addresses of both, those of ``site`` first.
+    """
     found = {each.server.component: each.offer.terms for each in bound(design.bindings, HttpTerms)}
-    address = f"https://{design.spec.entry.vip}"
+    places = sorted(design.spec.by_site, key=lambda each: each.hosts[0].site != site)
+    addresses = [address for each in places for address in _addresses(each)]
     return tuple(
-        Application(name, HttpDoor(address, ca, name="".join(terms.domains[:1])), terms.path or "/")
+        Application(name, doors[0], terms.path or "/", doors[1:])
         for name, terms in sorted(found.items())
-        if design.spec.entry.vip
+        if (doors := tuple(HttpDoor(f"https://{each}", ca, name="".join(terms.domains[:1])) for each in addresses))
     )
+
+
+def _addresses(spec: Spec) -> tuple[str, ...]:
+    """Return the floating address. A site without one is visited at its edge hosts."""
+    if spec.entry.vip:
+        return (spec.entry.vip,)
+    return tuple(spec.host(name).address for name in spec.hosts_of("edge") if spec.sites)
 
 
 @dataclass(frozen=True, slots=True)

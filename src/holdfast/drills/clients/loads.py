@@ -21,6 +21,7 @@ from holdfast.drills.history import History, of_application
 from holdfast.drills.numbers import path_numbers
 from holdfast.drills.record import PathNumbers
 from holdfast.runner.fleet import Connect
+from holdfast.wire.http import Doors
 
 
 class Loads:
@@ -41,30 +42,35 @@ class Loads:
         clock: Clock = time.monotonic,
         *,
         shop_only: bool = False,
+        ledgers_only: bool = False,
     ) -> None:
         """Make the loads that fit a design.
 
         ``values``: the vault's. ``connect``: opens a wire to a host; the loads make connections of their own.
         ``applications``: those that customers visit. ``ca``: the file with the CA's certificate. ``run``: a short
         name of this drill, of letters, digits and ``-``. ``shop_only``: only customers come, nobody speaks SQL or to
-        the cache. Raises ValueError for a name that is not so.
+        the cache. ``ledgers_only``: no registers and no bank, whose rules allow no loss at all.
+        Raises ValueError for a name that is not so.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
             raise ValueError(f"{run!r} cannot name a run: it becomes part of keys; use letters, digits and -")
         pace, self._tunnels, self._clock = LoadPace(), Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
-        cache = None if shop_only else cache_endpoints(design)
+        # Two sites have two caches that know nothing of each other.
+        cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
         timeout_s = pace.connect_timeout_s
         to_sql = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
         to_cache = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
-        self._applications = applications
+        self._doors = [door for each in applications for door in (each.door, *each.others)]
         self.fronts = {
-            each.name if len(applications) > 1 else "": Front(each.door, pace, run, clock, each.page)
+            each.name if len(applications) > 1 else "": Front(
+                Doors((each.door, *each.others)), pace, run, clock, each.page
+            )
             for each in applications
         }
         self.ledger = Ledger(to_sql, pace, run, clock) if to_sql else None
-        self.registers = Registers(to_sql, pace, run, clock) if to_sql else None
-        self.bank = Bank(to_sql, pace, run, clock) if to_sql else None
+        self.registers = Registers(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
+        self.bank = Bank(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
         self.cache = CacheLoad(to_cache, pace, run, clock) if to_cache else None
         self._to_sql = to_sql
         self.begun_s = self.ended_s = 0.0
@@ -129,7 +135,7 @@ class Loads:
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
         await asyncio.gather(*(each.close() for each in self.all), return_exceptions=True)
-        await asyncio.gather(self._tunnels.close(), *(each.door.close() for each in self._applications))
+        await asyncio.gather(self._tunnels.close(), *(door.close() for door in self._doors))
 
     @property
     def histories(self) -> Mapping[str, History]:

@@ -61,13 +61,15 @@ def scenarios(design: Design) -> tuple[Scenario, ...]:
 
 def _bound(plan: Scenario, design: Design, faults: Mapping[str, Fault]) -> Scenario | None:
     """Return a plan with the names of this design's faults in it, None when it has not all of them."""
+    if plan.both_sites and not design.spec.sites:
+        return None
     bound = []
     for planned in plan.faults:
         name = _named(planned.fault, design, faults)
         if name not in faults or not possible(target := planned.target or faults[name].target, design):
             return None
         bound.append(PlannedFault(name, target, planned.at_s, planned.hold_s))
-    needed = plan.faults or design.spec.hosts_of("database")
+    needed = plan.faults or plan.both_sites or design.spec.hosts_of("database")
     return replace(plan, faults=tuple(bound)) if needed else None
 
 

@@ -1,6 +1,15 @@
 """The drills as they are written down, before a design gives their faults their names. Data only."""
 
-from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER, PlannedFault, Scenario
+from holdfast.drills.scenario import (
+    APPLY,
+    BAD_RELEASE,
+    RELEASE,
+    SITE_FAILOVER,
+    SITE_SWITCH,
+    SWITCHOVER,
+    PlannedFault,
+    Scenario,
+)
 
 _SERVED = "clients are served within the promised time"
 # After so long a release or an apply that changes something is between two hosts, or restarts the first.
@@ -279,5 +288,23 @@ SCENARIOS = (
         "kill the leader's database while apply mends a changed file of the application on every host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
         during=APPLY,
+    ),
+    Scenario(
+        "site-lost",
+        "cut the power of the site in charge, and let the other one take over",
+        (PlannedFault("machine-power-off", "everyone", hold_s=10.0),),
+        promise="outage and loss stay within the promise for sites; the old site comes back as the standby",
+        during=SITE_FAILOVER,
+        settle_s=120.0,
+        both_sites=True,
+    ),
+    Scenario("site-switch", "put the other site in charge under load", during=SITE_SWITCH, both_sites=True),
+    Scenario(
+        "site-cut",
+        "cut the link between the sites",
+        (PlannedFault("group-cut", "everyone", hold_s=40.0),),
+        promise="the site in charge goes on; the standby never writes, and catches up by itself",
+        stays=True,
+        both_sites=True,
     ),
 )

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from types import TracebackType
 from typing import Any, Self
@@ -17,6 +17,7 @@ from holdfast.drills.monitoring.invariants import Role, Sample, role_moments, vi
 from holdfast.drills.monitoring.journals import JournalEntry
 from holdfast.drills.monitoring.samples import Answers, error_of, samples_of
 from holdfast.drills.record import Moment
+from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR, Milestone
 from holdfast.model.member import Member
 from holdfast.model.watch import Reading, Watch
@@ -136,9 +137,10 @@ class Monitor:
 
     def _request(self, place: str) -> Data:
         watches = self._watches.get(place, {})
+        spec = self._design.spec
         return {
             "period_s": self._period_s,
-            "address": self._design.spec.entry.vip or "",
+            "address": (spec.at(spec.host(place).site) if place else spec).entry.vip or "",
             "watches": [
                 {"key": key, "argv": list(each.argv), "question": each.question} for key, each in watches.items()
             ],
@@ -244,8 +246,8 @@ class Monitor:
             for each in own.values():
                 asked.setdefault((each.role, each.activity), set()).add(host)
         found = {role: Role(role, activity, asked=frozenset(hosts)) for (role, activity), hosts in asked.items()}
-        if self._design.spec.entry.vip:
-            grace_s = CUT_OFF_S if len(self._design.spec.hosts_of("edge")) > 2 else inf
+        if edges := [len(each.hosts_of("edge")) for each in self._design.spec.by_site if each.entry.vip]:
+            grace_s = CUT_OFF_S if min(edges) > 2 else inf
             found[ADDRESS_ROLE] = Role(ADDRESS_ROLE, f"holds the {ADDRESS_ROLE}", joined=False, grace_s=grace_s)
         return tuple(found.values())
 
@@ -276,10 +278,17 @@ class Monitor:
 def _watches_on(design: Design, host: str) -> dict[str, Watch]:
     """Return what is watched on a host, by key."""
     return {
-        f"{member.name}/{each.role}": each
+        f"{member.name}/{each.role}": _of_its_site(each, design.contexts[member])
         for member in design.on(host)
         for each in design.components[member.component].drills.watches(design.contexts[member])
     }
+
+
+def _of_its_site(watch: Watch, context: Context) -> Watch:
+    """A database has one leader for both sites. Every other role exists once at each."""
+    if not context.host.site or context.layer.kind == "database":
+        return watch
+    return replace(watch, role=f"{watch.role} at {context.host.site}")
 
 
 def _phases(

@@ -1,0 +1,66 @@
+"""What `holdfast check` says about two sites."""
+
+from collections.abc import Iterator
+
+from holdfast.design.design import Design
+from holdfast.model.spec import Finding, Spec
+from holdfast.model.storage import repositories
+
+
+def site_findings(design: Design) -> Iterator[Finding]:
+    """Yield the weaknesses of two sites, what the loss of each costs, and the ports between them."""
+    spec = design.spec
+    if not spec.sites:
+        return
+    first, second = (each.name for each in spec.sites)
+    for name, other in ((first, second), (second, first)):
+        yield from _without_backups(spec.at(name), name, other)
+        yield from _fragile(spec.at(name), name)
+    if spec.of_kind("edge") and not spec.entry.announce:
+        what = "when a site is lost, customers keep going to its address until somebody leads them elsewhere"
+        yield Finding(what, "sites", "set announce in the edge layer")
+    yield from _losses(spec, first, second)
+    ports = ", ".join(f"{port}/{protocol}" for port, protocol in _ports_between(design))
+    yield Finding(f"they connect to each other at {ports}", "sites", "let these pass both ways, without NAT", "info")
+
+
+def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
+    places = (each for layer in site.of_kind("backup") for each in repositories(site, layer))
+    if site.of_kind("database") and not any(each.elsewhere or site.host(each.host).site == name for each in places):
+        what = f"without backups of its own it cannot replace {other}: a dropped table is gone at both sites at once"
+        yield Finding(what, f"site {name}", f"add a backup layer with a host at {name}")
+
+
+def _fragile(site: Spec, name: str) -> Iterator[Finding]:
+    if len(site.hosts) == 1:
+        what = (
+            f"one server cannot fail over. While {name} is in charge, {site.hosts[0].name} carries all load, "
+            "each restart interrupts customers, and its death is the loss of a site"
+        )
+        yield Finding(what, f"site {name}", "keep it in charge only briefly, or give it three servers", "info")
+
+
+def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
+    costs = {
+        "database": f" Commits that have not reached {second} are lost: more, the further it is behind.",
+        "cache": " Caches start empty, without their sessions and queued jobs.",
+    }
+    lost = "".join(text for kind, text in costs.items() if spec.of_kind(kind))
+    yield Finding(
+        f"if it is lost while in charge, nobody is served until you act.{lost}",
+        f"site {first}",
+        f"holdfast site switch {second} --lost {first}; the drill site-lost measures it",
+        "info",
+    )
+    yield Finding(
+        f"if it is lost as the standby, {first} goes on. But after a power cut {first} serves nothing until you act",
+        f"site {second}",
+        f"holdfast site switch {first} --lost {second}",
+        "info",
+    )
+
+
+def _ports_between(design: Design) -> list[tuple[int, str]]:
+    sites = {host.name: host.site for host in design.spec.hosts}
+    crossing = (each for each in design.flows if each.source and sites[each.source] != sites[each.target])
+    return sorted({(each.port, each.protocol) for each in crossing})

@@ -1,0 +1,64 @@
+"""What the drills of two sites forgive, and what `check` says of such a file."""
+
+import pytest
+
+from checkkit import ledger, read, write
+from holdfast.design.design import make_design
+from holdfast.design.errors import SpecError
+from holdfast.design.failures import remedy
+from holdfast.design.site_findings import site_findings
+from holdfast.drills.check.ledger import check_ledger
+from holdfast.drills.check.tail import without_tail
+from holdfast.drills.check.values import LedgerHistory
+from holdfast.drills.judgement import loses_little
+from holdfast.drills.record import Verdict
+from holdfast.model.spec import SitePromises
+from test_sites import FILE, design, spec_of
+
+GONE_S = 10.0
+WRITES = (write("a", 1, 2), write("b", 7, 7.5), write("c", 8, 8.5), write("d", 9.5, 20))
+
+
+def broken(history: LedgerHistory) -> set[str]:
+    return {each.rule for each in check_ledger(without_tail(history, GONE_S)) if each.verdict is Verdict.BROKEN}
+
+
+@pytest.mark.parametrize(
+    ("final", "measured", "verdict"),
+    [
+        ("abcd", "0.00 s, 0 lost of 4", Verdict.KEPT),
+        ("ad", "1.50 s, 2 lost of 4", Verdict.KEPT),
+        ("bcd", "7.50 s, 1 lost of 4", Verdict.BROKEN),
+    ],
+)
+def test_the_oldest_lost_write_sets_the_recovery_point(final: str, measured: str, verdict: Verdict) -> None:
+    history = ledger(*WRITES, read("abc", 9, 9.1), final=final)
+    (promise,) = loses_little([history], GONE_S, 5.0, Verdict.KEPT)
+    assert (promise.measured, promise.verdict, broken(history)) == (measured, verdict, set())
+
+
+def test_nothing_else_is_forgiven() -> None:
+    assert "lost" in broken(ledger(*WRITES, final="abc"))
+    assert "duplicated" in broken(ledger(*WRITES, final="aad"))
+    assert "phantom" in broken(ledger(*WRITES, read("abcd", 30, 31), final="ad"))
+    assert "lost" in broken(LedgerHistory(WRITES, (), {"old": tuple("abcd"), "new": tuple("ad")}))
+
+
+@pytest.mark.slow
+def test_the_promise_for_sites_needs_sites() -> None:
+    promise = "promises: {site: {rto: 2m}}"
+    assert spec_of(FILE + promise).site_promises == SitePromises(120, 5)
+    with pytest.raises(SpecError, match="no second site"):
+        spec_of("name: x\nhosts: {a: 10.0.0.1}\nlayers: {cache: {}}\n" + promise)
+
+
+@pytest.mark.slow
+def test_check_names_what_each_site_lacks() -> None:
+    said = "\n".join(f"{each.where}: {each.what}" for each in site_findings(design()))
+    assert "site south: without backups" in said
+    assert "site south: one server" in said
+    assert "site north: one server" not in said
+    assert "5432/tcp" in said
+    assert "2379" not in said
+    assert "without backups" not in str(list(site_findings(make_design(spec_of(FILE + "  backup: {}")))))
+    assert remedy(design().spec) == ""
