@@ -97,9 +97,12 @@ def home(component: str) -> Design:
         data["layers"][kind] = {"engine": component}
         if registry()[component].backups.back_up:
             data["layers"]["backup"] = {}
-    elif registry()[component].leading.begin_term:
+    elif registry()[component].leading.begin_term or registry()[component].beside == "files":
         data["sites"] = {"north": {}, "south": {"standby": True}}
         data["hosts"]["z"] = {"address": "10.78.0.11", "site": "south"}
+        if beside := registry()[component].beside:
+            data["layers"][beside] = {}
+            data["layers"]["app"]["files"] = [beside]
     elif kind == "files":
         data["layers"][kind] = {"engine": component}
         data["layers"]["app"]["files"] = [kind]

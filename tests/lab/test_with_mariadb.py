@@ -10,7 +10,7 @@ import pytest
 from lab.cluster import IGNORED, LabCluster
 from lab.figures import Measured
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 LAYERS = """\
   album: {kind: app, domains: [album.example.org], source: album, command: python3 album.py,

@@ -43,6 +43,7 @@ def _fragile(site: Spec, name: str) -> Iterator[Finding]:
 def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     costs = {
         "database": f" Commits that have not reached {second} are lost: more, the further it is behind.",
+        "files": " Files uploaded since the last copy are missing.",
         "cache": " Caches start empty, without their sessions and queued jobs.",
     }
     lost = "".join(text for kind, text in costs.items() if spec.of_kind(kind))

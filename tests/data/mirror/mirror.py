@@ -4,6 +4,7 @@ import json
 import os
 import socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 
 class Page(BaseHTTPRequestHandler):
@@ -19,6 +20,13 @@ class Page(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     do_POST = do_GET
+
+    def do_PUT(self) -> None:
+        """Keep an upload, where there is a folder for it."""
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        Path("/var/lib/app/uploads", Path(self.path).name).write_bytes(body)
+        self.send_response(204)
+        self.end_headers()
 
 
 if __name__ == "__main__":

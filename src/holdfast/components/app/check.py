@@ -33,9 +33,9 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield folders that would be one and the same, and those that a second site would lack."""
-    if spec.sites and options_of(layer).files:
-        yield _at(layer, "files", "files cannot follow to a second site yet", "keep them in an object storage")
     found = options_of(layer).shared_files(spec)
+    if spec.sites and set(options_of(layer).files) - set(found):
+        yield _at(layer, "files", "only shared files follow to a second site", "add a layer of kind files")
     for folder, name in found.items():
         first = next(each for each in found if found[each] == name)
         if folder != first:

@@ -96,7 +96,7 @@ def folders_file(context: Context) -> tuple[File, ...]:
     """Return that program, if there is one."""
     layer, path = context.layer, shared_program(context)
     found = [(f"{state(layer)}/{name}", where) for name, where in shared(context.spec, layer).items()]
-    text = render(__package__, "folders.sh.j2", name=called(layer), folders=found)
+    text = render(__package__, "folders.sh.j2", name=called(layer), folders=found, sites=bool(context.spec.sites))
     return (File(path, text, mode=0o755),) if path else ()
 
 

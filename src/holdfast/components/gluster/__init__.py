@@ -14,6 +14,7 @@ component = Component(
     default=True,
     options=FolderOptions,
     place=place,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

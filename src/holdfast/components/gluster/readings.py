@@ -4,7 +4,7 @@ import json
 
 from holdfast.model.watch import Output, Reading, State
 
-# So many copies must be in reach; with fewer nothing is read or written.
+# So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
 MAJORITY = 2
 
 
@@ -18,7 +18,7 @@ def read_folder(output: Output, own: str) -> Reading:
     copies, waiting = answer["copies"], answer["waiting"]
     near, far = ([name for name, reached in copies.items() if reached is wanted] for wanted in (True, False))
     facts = {"copies": str(len(near)), "waiting": str(waiting)}
-    if len(near) < MAJORITY:
+    if len(near) < min(MAJORITY, len(copies)):
         why = "fewer than two copies are in reach: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=why, facts=facts)
     if own and own not in near:

@@ -28,7 +28,7 @@ def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
         message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
         hint = f"name three: hosts: [{', '.join(_apart(spec, layer))}]. Applications on all others use it, too"
         yield Problem(("layers", layer.name), message, hint)
-    elif layer.hosts and len(layer.hosts) < COPIES:
+    elif layer.hosts and len(layer.hosts) < COPIES and not (spec.sites and len(spec.hosts) == 1):
         message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
         yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
 
@@ -70,6 +70,6 @@ def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs."""
     left = loss.left & set(context.layer.hosts)
-    if len(left) < MAJORITY:
+    if 2 * len(left) <= len(context.layer.hosts):
         return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
-    return Outage(SILENCE_S, "uploads wait", impact=Impact.UPLOADS) if len(left) < COPIES else NONE
+    return Outage(SILENCE_S, "uploads wait", impact=Impact.UPLOADS) if len(left) < len(context.layer.hosts) else NONE

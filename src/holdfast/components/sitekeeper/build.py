@@ -65,7 +65,7 @@ def _settings(context: Context) -> str:
 
 def followers(spec: Spec) -> dict[str, tuple[str, ...]]:
     """Return the layers whose data follow, each with its hosts at one site."""
-    return {layer.name: layer.hosts for layer in spec.of_kind("database")}
+    return {layer.name: layer.hosts for layer in (*spec.of_kind("database"), *spec.of_kind("files"))}
 
 
 def begin_term(term: Term) -> tuple[str, ...]:

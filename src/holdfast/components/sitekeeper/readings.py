@@ -8,11 +8,16 @@ from holdfast.model.watch import Output, Reading, State
 
 # A heartbeat is written, read and passed on once a second each; more than this is lag.
 READY_S = 10.0
+# Files are copied in passes, and each looks at all of them.
+FILES_READY_S = 600.0
 Layers = Mapping[str, Sequence[str]]
 
 
-def read_site(output: Output, site: str, near: Layers, far: Layers) -> Reading:
-    """Read the host's clock, and its view below. ``near`` and ``far``: hosts by layer, here and at the other site."""
+def read_site(output: Output, site: str, near: Layers, far: Layers, files: Sequence[str] = ()) -> Reading:
+    """Read the host's clock, and its view below. ``near`` and ``far``: hosts by layer, here and at the other site.
+
+    ``files``: the layers among them that are folders.
+    """
     if output.exit_code:
         return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
     clock, _, text = output.stdout.partition("\n")
@@ -24,7 +29,7 @@ def read_site(output: Output, site: str, near: Layers, far: Layers) -> Reading:
     writing = [
         name for name, hosts in near.items() if any(each.writes for each in view.reports(name, hosts).values())
     ]
-    late = "; ".join(_late(view, standby))
+    late = "; ".join(_late(view, standby, files))
     facts = {
         sites.TERM: str(view.term.number),
         sites.SITE: view.term.site,
@@ -50,13 +55,13 @@ def _lag(view: View, standby: Layers) -> Iterator[tuple[str, str]]:
             yield sites.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
 
 
-def _late(view: View, standby: Layers) -> Iterator[str]:
+def _late(view: View, standby: Layers, files: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby.items():
-        reports = view.reports(layer, hosts)
+        reports, ready_s = view.reports(layer, hosts), FILES_READY_S if layer in files else READY_S
         for host in hosts:
             if host not in reports:
                 yield f"nothing is heard of {layer} on {host}"
             elif not reports[host].follows or reports[host].term != view.term.number:
                 yield f"{layer} on {host} does not follow"
-            elif view.at - reports[host].until > READY_S:
-                yield f"{layer} on {host} is more than {READY_S:.0f} s behind"
+            elif view.at - reports[host].until > ready_s:
+                yield f"{layer} on {host} is more than {ready_s:.0f} s behind"

@@ -13,7 +13,8 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Read the host's clock and its view."""
     spec = context.spec
     assert spec.other
-    read = partial(read_site, site=context.host.site, near=followers(spec), far=followers(spec.other))
+    files = [layer.name for layer in spec.of_kind("files")]
+    read = partial(read_site, files=files, site=context.host.site, near=followers(spec), far=followers(spec.other))
     # The folder is the service's: root follows no link there.
     script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
     return (Probe("site", ("sh", "-c", script), read, units=(UNIT,)),)

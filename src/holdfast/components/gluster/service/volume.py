@@ -33,7 +33,8 @@ def make_volume() -> None:
     )
     if not (info := volume_info()):
         copies = [f"{host}:{known.copy}" for host in known.servers]
-        gluster("volume", "create", known.volume, "replica", str(len(copies)), *copies, "force")
+        replicas = ("replica", str(len(copies))) if len(copies) > 1 else ()
+        gluster("volume", "create", known.volume, *replicas, *copies, "force")
     missing = known.options.items() - info.items()
     if missing:
         gluster("volume", "set", known.volume, *(word for option in sorted(missing) for word in option))

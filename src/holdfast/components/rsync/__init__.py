@@ -1,0 +1,16 @@
+"""rsync: the shared folder of a standby site follows that of the site in charge."""
+
+from holdfast.components.rsync.build import build, declare, place
+from holdfast.components.rsync.watch import probes
+from holdfast.model.contract import Component
+
+component = Component(
+    name="rsync",
+    purpose="copies uploaded files to the standby site",
+    beside="files",
+    vital=False,
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+)

@@ -1,0 +1,74 @@
+"""On one host: the server that the other site reads from, and the program that reads from the other site."""
+
+import json
+
+from holdfast.model.component import Context, Declaration, Need, Peer
+from holdfast.model.folders import mounted, owner, users
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
+from holdfast.model.programs import LIBRARY, digest, package, shared
+from holdfast.model.sites import REPORTS
+from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.templates import render
+
+PORT, PURPOSE = 8874, "mirror"
+FOLDER = "/etc/holdfast/mirror"
+SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
+PACKAGE, MODULES = "files_mirror", ("__init__", "__main__", "copying", "steps")
+# In socat's words. It verifies the other side by default.
+TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
+
+
+def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """The hosts that keep the files, if there are two sites."""
+    return layer.hosts if spec.sites else ()
+
+
+def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Works on the folder that is mounted here, and talks to the other site."""
+    return Declaration(
+        needs=(Need("shared-folder", scope="here", flow=False),),
+        peers=(Peer(PORT, "files follow", between_sites=True),),
+        identities=(PURPOSE,),
+    )
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host."""
+    own, facts = f"pki/{PURPOSE}/{context.host.name}", settings(context)
+    programs = (*package(__package__, PACKAGE, MODULES), shared("holdfast.model.sites"))
+    identity = f"{value(f'{own}.crt')}\n{value(f'{own}.key')}\n"
+    values = facts | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
+    return (
+        *map(Package, ("python3", "rsync")),
+        Package("socat", SERVER),
+        Directory(FOLDER, mode=0o700),
+        *programs,
+        _of(SERVER, f"{FOLDER}/ca.crt", value(f"pki/ca/{PURPOSE}.crt")),
+        File(f"{FOLDER}/host.pem", identity, mode=0o600, unit=SERVER, effect=Effect.RESTART, sensitive=True),
+        File(f"{FOLDER}/rsyncd.conf", render(__package__, "rsyncd.conf.j2", **values)),
+        _of(MIRROR, f"{FOLDER}/settings.json", json.dumps(facts, indent=1) + "\n"),
+        _of(SERVER, f"/etc/systemd/system/{SERVER}", render(__package__, "server.service.j2", **values)),
+        _of(MIRROR, f"/etc/systemd/system/{MIRROR}", render(__package__, "mirror.service.j2", **values)),
+        Unit(SERVER),
+        Unit(MIRROR),
+    )
+
+
+def settings(context: Context) -> dict[str, object]:
+    """Return the fields of `Settings` in `service/copying.py`."""
+    spec, layer = context.spec, context.layer
+    assert spec.other
+    return {
+        "site": context.host.site,
+        "layer": layer.name,
+        "root": mounted(layer.name),
+        "run": f"{REPORTS}/{layer.name}",
+        "owners": {each.name: owner(each) for each in users(spec, layer)},
+        "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
+        "port": PORT,
+        "tls": TLS,
+    }
+
+
+def _of(unit: str, path: str, content: str) -> File:
+    return File(path, content, unit=unit, effect=Effect.RESTART)

@@ -1,0 +1,13 @@
+"""What the answer of its probe means."""
+
+from holdfast.model.watch import Output, Reading, State
+
+
+def read_mirror(output: Output) -> Reading:
+    """Read systemd's word for the server and for the mirror, and below them why the last step failed."""
+    if output.exit_code:
+        return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
+    server, mirror, *failure = output.stdout.splitlines()
+    if {server, mirror} != {"active"}:
+        return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")
+    return Reading(State.OK, warning=f"files do not follow: {failure[0]}" if failure else "")

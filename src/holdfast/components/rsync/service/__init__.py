@@ -1,0 +1,1 @@
+"""The program that mirrors the shared folder of the other site."""

@@ -1,0 +1,131 @@
+"""files_mirror SETTINGS: closes, mirrors or opens the shared folder, as the term demands.
+
+Every host of a site reports. The one that holds a lock in the folder does the work.
+"""
+
+import fcntl
+import json
+import os
+import random
+import sys
+import time
+from contextlib import suppress
+from dataclasses import asdict, replace
+from pathlib import Path
+
+from holdfast.model import sites
+from holdfast.model.sites import Term, View
+
+from .copying import GROUP, TICK_S, Settings, copy
+from .steps import State, Step, next_step
+
+# At the top of the shared folder, where only root writes.
+STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
+OPEN, CLOSED = 0o755, 0o750
+# Other hosts cache modes and small files for a second, and a write that has begun should end.
+SETTLE_S = 3.0
+PAUSE_S = 5.0
+
+
+def put(path: Path, text: str) -> None:
+    """Replace a file as a whole."""
+    with path.with_suffix(".new").open("w") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file)
+    path.with_suffix(".new").replace(path)
+
+
+def look(settings: Settings) -> tuple[State, View]:
+    """Report the state of the folder; return it, and what this host knows of both sites. Raises OSError."""
+    state = State(**json.loads(STATE.read_text()))
+    put(Path(settings.run, "report.json"), json.dumps(asdict(state.report())))
+    with os.fdopen(os.open(sites.VIEW, os.O_RDONLY | os.O_NOFOLLOW)) as file:
+        view = sites.read_view(file.read())
+    if time.time() - view.at > sites.FRESH_S:
+        raise OSError("this host does not know which site is in charge")
+    return state, view
+
+
+def set_mode(mode: int) -> None:
+    """Let the applications of all hosts into their folders, or keep them out."""
+    if Path().stat().st_mode & 0o777 != mode:
+        os.chown(".", 0, GROUP)
+        Path().chmod(mode)
+        print("the folder is open" if mode == OPEN else "the folder is closed")
+
+
+def take(step: Step, sources: tuple[str, ...], settings: Settings, state: State, term: Term) -> State:
+    """Take a step, and return the state after it. Raises OSError."""
+
+    def same_term() -> None:
+        if look(settings)[1].term != term:
+            raise OSError("a new term began during the copy")
+
+    if step is Step.CLOSE:
+        set_mode(CLOSED)
+        time.sleep(SETTLE_S)
+        return replace(state, term=term.number, is_open=False, follows=False)
+    begun = time.time()
+    if sources:
+        copy(settings, random.choice(sources), same_term)  # noqa: S311
+    if step is Step.COPY:
+        return replace(state, follows=True, until=begun)
+    return State(term.number, opened=term.number)
+
+
+def work(settings: Settings) -> None:
+    """Take one step after the other, for ever. Raises OSError."""
+    copied_s = -PAUSE_S
+    while True:
+        state, view = look(settings)
+        step, sources = next_step(settings.site, view.term, state, view.reports(settings.layer, settings.far))
+        if step is not Step.CLOSE:
+            set_mode(OPEN if state.is_open else CLOSED)
+        if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
+            Path(settings.run, "failure").unlink(missing_ok=True)
+            time.sleep(TICK_S)
+            continue
+        try:
+            state = take(step, sources, settings, state, view.term)
+        except OSError:
+            put(STATE, json.dumps(asdict(replace(state, follows=False))))
+            raise
+        put(STATE, json.dumps(asdict(state)))
+        copied_s = time.monotonic()
+
+
+def attend(settings: Settings) -> None:
+    """Work if no other host does, and else report once. Raises OSError."""
+    # Relative paths fail when the mount goes away. Whole ones would lead to the empty directory below it.
+    os.chdir(settings.root)
+    if Path().stat().st_dev == Path("..").stat().st_dev:
+        raise OSError(f"{settings.root} is not mounted")
+    with os.fdopen(os.open(LOCK, os.O_RDWR | os.O_CREAT, 0o600)) as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            # The host that works may be replacing the state right now. A report that stays away is noticed anyway.
+            with suppress(OSError, ValueError):
+                look(settings)
+            Path(settings.run, "failure").unlink(missing_ok=True)
+            return
+        time.sleep(SETTLE_S)
+        if not STATE.exists():
+            put(STATE, json.dumps(asdict(State())))
+        work(settings)
+
+
+def main(settings: Settings) -> None:
+    """After an error the lock is free: another host may do better."""
+    while True:
+        try:
+            attend(settings)
+        except OSError as error:
+            print(error)
+            put(Path(settings.run, "failure"), str(error))
+        time.sleep(TICK_S)
+
+
+if __name__ == "__main__":
+    main(Settings(**json.loads(Path(sys.argv[1]).read_text())))

@@ -1,0 +1,85 @@
+"""One pass of rsync over the folders of all applications. The working directory is the shared folder."""
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+# nogroup. It may pass through a closed folder, and no application is in it.
+GROUP = 65534
+REPLACED, KEPT_S = Path(".replaced"), 7 * 86400
+# rsync's exit code when a file was deleted while it ran.
+VANISHED = 24
+TICK_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """``owners``: application → number of its user. ``far``: other site's host → address. ``run``: for reports."""
+
+    site: str
+    layer: str
+    root: str
+    run: str
+    owners: Mapping[str, int]
+    far: Mapping[str, str]
+    port: int
+    tls: str
+
+
+def copy(settings: Settings, source: str, meanwhile: Callable[[], object]) -> None:
+    """Make every folder equal to that on a host of the other site. Raises OSError, and what ``meanwhile`` raises."""
+    way = (
+        f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
+    )
+    _forget_replaced()
+    for name, owner in settings.owners.items():
+        argv = (
+            *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
+            # To the nanosecond: a file may change twice in one second and keep its size.
+            "--modify-window=-1",
+            # Root reads the key, but writes nothing among an application's links.
+            f"--copy-as={owner}:{GROUP}",
+            *("--delete-delay", "--backup", f"--backup-dir={settings.root}/{_for_replaced(name, owner)}"),
+            *(f"rsync://{source}/{name}/", f"{settings.root}/{name}/"),
+        )
+        _run(argv, os.environ | {"RSYNC_CONNECT_PROG": way}, meanwhile)
+
+
+def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> None:
+    with subprocess.Popen(
+        argv, env=environment, stderr=subprocess.PIPE, errors="replace", process_group=0
+    ) as process:
+        try:
+            while process.returncode is None:
+                meanwhile()
+                with suppress(subprocess.TimeoutExpired):
+                    _, complaint = process.communicate(timeout=TICK_S)
+        except BaseException:
+            os.killpg(process.pid, signal.SIGTERM)
+            raise
+    if process.returncode not in (0, VANISHED):
+        raise OSError(complaint.partition("\n")[0] or f"rsync ended with {process.returncode}")
+
+
+def _for_replaced(name: str, owner: int) -> Path:
+    """Return where the files go that this hour's copies delete or overwrite. Only root writes above it."""
+    folder = REPLACED / _hour(time.time()) / name
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    os.chown(folder, owner, GROUP, follow_symlinks=False)
+    return folder
+
+
+def _forget_replaced() -> None:
+    for folder in REPLACED.glob("*"):
+        if folder.name < _hour(time.time() - KEPT_S):
+            shutil.rmtree(folder)
+
+
+def _hour(moment: float) -> str:
+    return time.strftime("%Y-%m-%dT%H", time.gmtime(moment))

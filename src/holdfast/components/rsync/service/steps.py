@@ -1,0 +1,51 @@
+"""What a site must do with its shared folder next. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+from holdfast.model.sites import Report, Term
+
+Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """What all hosts of a site know of their folder.
+
+    ``term``: in which it was last opened or closed. ``follows``: the last copy, made in that term, was complete.
+    ``until``: when the last complete copy began (Unix time). ``opened``: the last term in which it was in charge.
+    """
+
+    term: int = 0
+    is_open: bool = True
+    follows: bool = False
+    until: float = 0.0
+    opened: int = 0
+
+    def report(self) -> Report:
+        """Return what the other hosts are told."""
+        return Report(self.term, self.is_open, not self.is_open, self.follows, [self.opened], self.until, {})
+
+
+def next_step(site: str, term: Term, state: State, far: Mapping[str, Report]) -> tuple[Step, tuple[str, ...]]:
+    """Return the step, and the hosts that it may copy from. ``far``: what the other site's hosts report.
+
+    A copy also deletes, so its source must be the newer side: a folder that was opened in this term, or one that was
+    closed in order to hand over.
+    """
+    own = term.site == site
+    if term.number < state.term:
+        return Step.WAIT, ()
+    if not own and (state.is_open or state.term < term.number):
+        return Step.CLOSE, ()
+    if own and (state.is_open or term.lost):
+        return Step.WAIT if state.is_open and state.term == term.number else Step.OPEN, ()
+    current = {host: each for host, each in far.items() if each.term == term.number}
+    sources = tuple(host for host, each in current.items() if (each.fenced if own else each.writes))
+    if not sources:
+        return Step.WAIT, ()
+    if not own:
+        return Step.COPY, sources
+    # A switch that is taken back halfway: the other folder was never open since this one closed.
+    return (Step.COPY_AND_OPEN, sources) if current[sources[0]].position > [state.opened] else (Step.OPEN, ())

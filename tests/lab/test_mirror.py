@@ -1,0 +1,116 @@
+"""Shared files follow to a second site, and a planned switch loses none."""
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from http.client import HTTPConnection
+from itertools import pairwise
+from uuid import uuid4
+
+import pytest
+
+from holdfast.components.rsync.build import PORT
+from holdfast.lab import cuts
+from holdfast.lab.host import run
+from lab.cluster import LabCluster
+from lab.edges import machines, seconds_until
+from lab.figures import Measured
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+NORTH, ROOT = "10.93.0.11", "/srv/files/uploads"
+SPEC = f"""
+name: mirror
+sites: {{north: {{}}, south: {{standby: true}}}}
+hosts: {{a: {NORTH}, z: {{address: 10.94.0.11, site: south}}}}
+layers:
+  edge: {{plain_http: serve}}
+  app: {{source: mirror, command: python3 mirror.py, files: [uploads]}}
+  uploads: {{kind: files}}
+  backup: {{}}
+"""
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    with machines(tmp_path_factory.mktemp("mirror"), SPEC) as made:
+        made.holdfast("apply", "-y", timeout_s=600)
+        made.healthy()
+        yield made
+
+
+def as_app(sites: LabCluster, host: str, script: str) -> str:
+    return sites.inside(host, "runuser", "-u", "app", "--", "sh", "-ec", f"cd {ROOT}/app; {script}", check=False)
+
+
+def listing(sites: LabCluster, host: str) -> set[str]:
+    return set(sites.inside(host, "find", f"{ROOT}/app", "-printf", "%P %y %m %u %l\n", check=False).splitlines())
+
+
+def replaced(sites: LabCluster, host: str) -> set[str]:
+    return set(sites.inside(host, "find", f"{ROOT}/.replaced", "-type", "f", "-printf", "%f\n").split())
+
+
+@contextmanager
+def uploading() -> Iterator[dict[str, float]]:
+    """Upload files that hold their own name; yields when each was acknowledged."""
+    acknowledged, over = dict[str, float](), threading.Event()
+
+    def upload() -> None:
+        while not over.wait(0.2):
+            name, line = uuid4().hex, HTTPConnection(NORTH, timeout=10)
+            with suppress(OSError):
+                line.request("PUT", f"/{name}", name)
+                if line.getresponse().status == 204:
+                    acknowledged[name] = time.monotonic()
+            line.close()
+
+    thread = threading.Thread(target=upload)
+    thread.start()
+    try:
+        yield acknowledged
+    finally:
+        over.set()
+        thread.join()
+
+
+def test_the_standby_has_the_same_files_and_lets_no_application_in(sites: LabCluster) -> None:
+    as_app(sites, "a", "mkdir -m 700 sub; echo 1 > 'sub/a b'; echo 2 > old; ln -s /etc link")
+    assert len(listing(sites, "a")) == 5
+    seconds_until(lambda: listing(sites, "z") == listing(sites, "a"))
+    as_app(sites, "a", "rm old")
+    seconds_until(lambda: listing(sites, "z") == listing(sites, "a"))
+    assert replaced(sites, "z") == {"old"}
+    assert as_app(sites, "z", "echo inside") == ""
+    sites.inside("z", "systemctl", "restart", "app")
+    assert "uploads" in sites.healthy()["sites"]["behind_s"]
+    assert sites.let_in("a", PORT) == {"mirror"}
+    sites.holdfast("plan")
+
+
+def test_a_planned_switch_loses_no_upload(sites: LabCluster, measured: Measured) -> None:
+    with uploading() as acknowledged:
+        for site in ("south", "north"):
+            sites.healthy()
+            sites.holdfast("site", "switch", site, "-y")
+            before = len(acknowledged)
+            seconds_until(lambda: len(acknowledged) > before + 20)  # noqa: B023
+    pause_s = max(after - before for before, after in pairwise(acknowledged.values()))
+    measured("uploads in two switches", f"{len(acknowledged)} acknowledged, longest pause {pause_s:.1f} s")
+    assert {f"{name}:{name}" for name in acknowledged} <= set(as_app(sites, "a", "grep -r .").split())
+
+
+def test_what_only_a_lost_site_had_is_put_aside_when_it_returns(sites: LabCluster) -> None:
+    sites.healthy()
+    run(cuts.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
+    as_app(sites, "a", "echo 1 > last; sync last")
+    sites.lab.power_off("a")
+    sites.lab.heal()
+    sites.holdfast("site", "switch", "south", "--lost", "north", "-y")
+    seconds_until(lambda: as_app(sites, "z", "echo 2 | tee new"), 5)
+    sites.lab.power_on("a")
+    sites.healthy()
+    assert listing(sites, "a") == listing(sites, "z")
+    assert as_app(sites, "z", "cat new") == "2\n"
+    assert "last" in replaced(sites, "a")
