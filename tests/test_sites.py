@@ -61,7 +61,7 @@ def test_a_member_sees_its_own_site_as_the_cluster() -> None:
         ("10.92.0.11", "10.91.0.14", "overlap"),
         ("10.91.0.13", "10.92.0.13", "outside the network 10.91.0.0/24"),
         ("standby: true", "standby: true, vip: 10.91.0.9", "outside the network 10.92.0.0/24"),
-        ("command: shop", "command: shop, files: [uploads]", "files cannot follow"),
+        ("command: shop", "command: shop, files: [uploads]", "only shared files follow"),
         ("layers:", "promises: {durability: protection}\nlayers:", "south could never write"),
         ("cache: {}", "cache: {engine: memcached}", "cannot follow to a second site"),
     ],

@@ -267,6 +267,21 @@ def lab_cluster(folder: Path, spec: str, *options: str) -> Iterator[LabCluster]:
     assert traces(made.lab) == []
 
 
+@contextmanager
+def own_cluster(folders: pytest.TempPathFactory, name: str, spec: str, *sources: str) -> Iterator[LabCluster]:
+    """Make machines for the tests of one module, with applications from ``tests/data``; see `KEPT_LAB`."""
+    folder = Path(KEPT_LAB, name) if KEPT_LAB else folders.mktemp(name)
+    for each in sources:
+        shutil.copytree(ROOT / "tests/data" / each, folder / each, ignore=IGNORED, dirs_exist_ok=True)
+    if KEPT_LAB:
+        made = a_shop(folder, spec)
+        made.holdfast("lab", "up", timeout_s=400)
+        yield made
+        return
+    with lab_cluster(folder, spec) as made:
+        yield made
+
+
 def a_shop(folder: Path, spec: str) -> LabCluster:
     """Put a cluster file and the example's shop into a folder."""
     shutil.copytree(ROOT / "examples/shop", folder / "examples/shop", ignore=IGNORED, dirs_exist_ok=True)

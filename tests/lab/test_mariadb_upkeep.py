@@ -1,14 +1,12 @@
 """Galera, shared files and their backups in the second year: restored, rotated, patched, moved."""
 
-import shutil
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from lab.cluster import KEPT_LAB, ROOT, LabCluster, a_shop, lab_cluster
+from lab.cluster import LabCluster, own_cluster
 from lab.credentials import all_replaced
 from lab.figures import Measured
 from lab.test_galera import mark, marks
@@ -47,14 +45,7 @@ done
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
-    folder = Path(KEPT_LAB, "others") if KEPT_LAB else tmp_path_factory.mktemp("others")
-    shutil.copytree(ROOT / "tests/data/well", folder / "well", dirs_exist_ok=True)
-    if KEPT_LAB:
-        made = a_shop(folder, SPEC)
-        made.mend()
-        yield set_up(made)
-        return
-    with lab_cluster(folder, SPEC) as made:
+    with own_cluster(tmp_path_factory, "others", SPEC, "well") as made:
         yield set_up(made)
 
 
@@ -91,7 +82,7 @@ def test_they_take_new_secrets_and_refuse_the_old_ones(site: LabCluster, measure
     measured("logins to the database", str(dict(answers)))
     assert answers["in"]
     assert [each for each in answers if "denied" in each or "certificate" in each] == []
-    # Connections outlive certificates. With a host that starts anew, all site must make new ones.
+    # Connections outlive certificates. With a host that starts anew, all others must make new ones.
     site.power("off", "b")
     site.power("on", "b")
     site.ready(within_s=300.0)

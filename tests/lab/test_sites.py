@@ -4,18 +4,18 @@ import random
 import re
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 
 from holdfast.drills.history import Kind, of_kind
 from holdfast.lab import cuts, power
 from holdfast.model.sites import IN_CHARGE
-from lab.cluster import LabCluster, lab_cluster
+from lab.cluster import LabCluster, own_cluster
 from lab.customers import Customers
+from lab.edges import seconds_until
 from lab.figures import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -46,6 +46,13 @@ APPLY_S, FOLLOWS_S = 900.0, 240.0
 DATA = "/var/lib/postgresql/17/sites"
 
 
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    """The tests use it in their order."""
+    with own_cluster(tmp_path_factory, "sites", FILE) as made:
+        yield made
+
+
 def hosts_at(cluster: LabCluster, site: str) -> list[str]:
     return [host.name for host in cluster.design.spec.at(site).hosts]
 
@@ -65,13 +72,6 @@ def working(cluster: LabCluster) -> list[str]:
     return [host for host in cluster.hosts if cluster.inside(host, "pgrep", "-xf", "sleep 86400", check=False)]
 
 
-def until(condition: Callable[[], object]) -> None:
-    begun = time.monotonic()
-    while not condition():
-        assert time.monotonic() - begun < FOLLOWS_S
-        time.sleep(1)
-
-
 def switch(cluster: LabCluster, *words: str) -> str:
     done = cluster.holdfast("site", "switch", *words, "-y")
     return " ".join((done.stdout + done.stderr).split())
@@ -89,7 +89,7 @@ def apart(cluster: LabCluster) -> Iterator[None]:
         subprocess.run(cut.heal, check=True)
 
 
-def add_south(cluster: LabCluster) -> None:
+def test_a_site_is_added_to_a_running_cluster(cluster: LabCluster) -> None:
     cluster.edit(SOUTH, "")
     cluster.holdfast("apply", "-y", timeout_s=APPLY_S)
     cluster.file.write_text(cluster.spec)
@@ -98,11 +98,11 @@ def add_south(cluster: LabCluster) -> None:
     assert working(cluster) == hosts_at(cluster, "north")
 
 
-def there_and_back(cluster: LabCluster, measured: Measured, times: int = 10) -> None:
+def test_planned_switches_lose_nothing(cluster: LabCluster, measured: Measured) -> None:
     """Each switch is killed at a random moment and given again. Customers stay at north's address."""
     chance = random.Random(32)
     with customers_at(cluster, "north") as customers:
-        for site in ("south", "north") * (times // 2):
+        for site in ("south", "north") * 5:
             customers.shop_calmly(1)
             with cluster.running("site", "switch", site, "-y"):
                 time.sleep(chance.uniform(1, 8))
@@ -116,7 +116,7 @@ def there_and_back(cluster: LabCluster, measured: Measured, times: int = 10) -> 
         assert not cluster.inside(host, "sh", "-c", f"ls -d {DATA}.* /var/lib/postgresql/evidence/*", check=False)
 
 
-def lose_north(cluster: LabCluster, measured: Measured) -> None:
+def test_a_lost_site_costs_what_was_announced(cluster: LabCluster, measured: Measured) -> None:
     """North loses power among customers; south has all that the command says it has."""
     north = hosts_at(cluster, "north")
     with customers_at(cluster, "south") as customers:
@@ -137,7 +137,7 @@ def lose_north(cluster: LabCluster, measured: Measured) -> None:
     assert all(complete_s < each < complete_s + 1 for each in lost)
 
 
-def north_returns(cluster: LabCluster, measured: Measured) -> None:
+def test_a_returning_site_serves_nothing_and_follows(cluster: LabCluster, measured: Measured) -> None:
     """It reaches nobody at first, and serves nothing. Then it follows by itself, and takes over again."""
     north = hosts_at(cluster, "north")
     with apart(cluster):
@@ -155,13 +155,13 @@ def north_returns(cluster: LabCluster, measured: Measured) -> None:
     cluster.ready(FOLLOWS_S)
 
 
-def equal_timelines(cluster: LabCluster) -> None:
+def test_equal_timelines_are_noticed_and_copied_anew(cluster: LabCluster) -> None:
     """North elects a leader while the sites are apart, and south is promoted: both count on to the same number."""
     north, timeline = hosts_at(cluster, "north"), "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
     leader = cluster.leader("postgres")
     with apart(cluster):
         cluster.inside(leader, "systemctl", "restart", "patroni")
-        until(lambda: any(sql(cluster, host, timeline, check=False) for host in north))
+        seconds_until(lambda: any(sql(cluster, host, timeline, check=False) for host in north))
         theirs = sql(cluster, cluster.leader("postgres"), f"CREATE TABLE only_north (); {timeline}")
         assert "without loss" in cluster.holdfast("site", "switch", "south", "-y", expect=1).stderr
         switch(cluster, "south", "--lost", "north")
@@ -173,10 +173,6 @@ def equal_timelines(cluster: LabCluster) -> None:
         cluster.inside(host, "sh", "-c", f"ls {DATA}.diverged-*/pg_wal/{theirs}.history")
 
 
-def test_a_second_site_takes_over_and_hands_back(tmp_path: Path, measured: Measured) -> None:
-    with lab_cluster(tmp_path, FILE) as cluster:
-        add_south(cluster)
-        there_and_back(cluster, measured)
-        lose_north(cluster, measured)
-        north_returns(cluster, measured)
-        equal_timelines(cluster)
+@pytest.mark.parametrize("drill", ["site-switch", "site-cut", "site-lost"])
+def test_a_drill_keeps_the_promise(cluster: LabCluster, drill: str) -> None:
+    print(cluster.holdfast("drill", "run", drill, "-y", timeout_s=APPLY_S).stdout)

@@ -107,9 +107,10 @@ def test_readers_and_editors_of_wordpress_hardly_notice_that_a_server_dies(
     editor = Editor(f"https://{blog.vip}", blog.authority, password[1])
     draft = editor.write("Half a sentence")
     uploads: dict[str, bytes] = {}
-    longest_s, until_s = 0.0, time.monotonic() + UPLOADS_FOR_S
     cut = Thread(target=blog.power, args=("off", writer))
     with blog.running("load", "-y") as load, visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
+        assert any("a second:" in line for line in load.stderr or ()), "the load has begun"
+        longest_s, until_s = 0.0, time.monotonic() + UPLOADS_FOR_S
         while (begun_s := time.monotonic()) < until_s:
             own = picture(len(uploads))
             uploads[editor.upload(f"{len(uploads)}.png", own)] = own

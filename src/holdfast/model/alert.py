@@ -1,7 +1,7 @@
 """Alerts: what an engine finds dangerous in its metrics, and what is known of those that are in force."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -27,6 +27,22 @@ class Alert:
     for_s: int = 60
     urgent: bool = False
     follows: bool = False
+
+
+STANDBY_NOT_READY = Alert(
+    "StandbySiteNotReady",
+    'max(holdfast_member_fact{fact="standby ready"}) == 0',
+    "the standby site is silent or behind: the loss of the site in charge would cost data",
+    "holdfast status says which host does not follow, and how far behind it is",
+    for_s=120,
+    urgent=True,
+)
+
+
+def at_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
+    """Return a database's alerts so that only the site in charge raises them, and the alert about the standby."""
+    standby = 'holdfast_member_role{role="standby site"}'
+    return (*(replace(each, when=f"{each.when} unless on () {standby}") for each in alerts), STANDBY_NOT_READY)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ component = Component(
     purpose="the database, for applications written for MySQL",
     kind="database",
     options=GaleraOptions,
+    two_sites=True,
     declare=declare,
     build=build,
     probes=probes,

@@ -13,13 +13,13 @@ from holdfast.components.galera.names import (
     CHANGES_PORT,
     CONFIGURATION,
     COPY_PORT,
-    DOMAIN,
     FACTS,
     GROUP_PORT,
     LEAVING,
     NOTE_FOLDER,
     PARAMETERS,
     PORT,
+    REPLICATOR,
     SEEN_FOLDER,
     SETTINGS,
     STARTING,
@@ -34,7 +34,9 @@ from holdfast.components.galera.names import (
 )
 from holdfast.components.galera.offers import sql
 from holdfast.components.galera.settings import parameters
+from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of, site_parts
 from holdfast.components.galera.spec import is_arbitrator, options_of
+from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, literal, value
@@ -73,20 +75,22 @@ MODULES = (
 VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 
-def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
+def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """A member offers ``sql``, and talks to its peers over four ports; an arbitrator needs only one of them."""
     if host.name == options_of(layer).arbitrator:
         return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
+    alerts = at_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
     return Declaration(
         offers=(
             Offer(sql(options_of(layer)), PORT),
-            Offer(MetricsTerms(ALERTS, charts=CHARTS, limits=LIMITS, to_all=True), STATUS_PORT),
+            Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, to_all=True), STATUS_PORT),
         ),
         peers=(
             Peer(GROUP_PORT, "replication"),
             Peer(CHANGES_PORT, "changes that a member has missed", transient=True),
             Peer(COPY_PORT, "a whole copy for a member without data", transient=True),
             Peer(STATUS_PORT, "who has the newest data"),
+            *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
         # Of the store only the terms are needed: its program is on this host.
         needs=(Need("store", scope="here", first=False, optional=True, flow=False),),
@@ -96,7 +100,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    programs = package(__package__, PACKAGE, MODULES)
+    programs = package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ())))
     tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))
     return (_arbitrator if is_arbitrator(context) else _server)(context, tools, digest(programs))
 
@@ -175,13 +179,14 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Unit(UNIT, verify=VERIFY),
         Unit(STATUS_UNIT),
         Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),
+        *site_parts(context, version),
         *((Directory(NOTE_FOLDER), *archive_units(context)) if store_of(context) else ()),
     )
 
 
 def accounts(context: Context) -> tuple[str, ...]:
     """Return who has a database of his own, of the same name."""
-    return tuple(sorted({ACCOUNT, *context.accounts}))
+    return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATOR,) if context.spec.sites else ())}))
 
 
 def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
@@ -243,7 +248,8 @@ def _facts(context: Context) -> str:
         "ended": f"/var/lib/{SEEN_FOLDER}/ended.json",
         "accounts": ACCOUNTS,
         "parameters": PARAMETERS,
-        "domain": DOMAIN,
+        "domain": domain_of(context.spec),
+        "report": report_of(context),
         "store": store.program if store else "",
         "places": store.places if store else (),
         "schedule": options.schedule,
@@ -265,8 +271,9 @@ def _settings(context: Context, at_start: Mapping[str, str]) -> str:
         changes_port=CHANGES_PORT,
         tls=TLS,
         backed_up=store_of(context) is not None,
-        domain=DOMAIN,
-        own_domain=DOMAIN + 1 + [peer.name for peer in context.peers].index(context.host.name),
+        sites=bool(context.spec.sites),
+        domain=domain_of(context.spec),
+        own_domain=domain_of(context.spec) + 1 + [peer.name for peer in context.peers].index(context.host.name),
     )
 
 

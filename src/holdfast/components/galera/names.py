@@ -10,6 +10,8 @@ VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
 USER = "mysql"
 # A database and its owner that are always there, for clients that are no application of the file.
 ACCOUNT = "holdfast_drill"
+# The account of the other site; its database has the heartbeat.
+REPLICATOR, SITE_UNIT = "holdfast_site", "galera-site.service"
 SECRETS = "galera"
 CONFIGURATION = "/etc/mysql"
 SETTINGS = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"

@@ -70,7 +70,9 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
         found.append(Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator"))
     arbitrator = options_of(layer).arbitrator
-    if arbitrator and arbitrator not in layer.hosts:
+    if arbitrator and spec.sites:
+        found.append(Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove it"))
+    elif arbitrator and arbitrator not in layer.hosts:
         message = f"{arbitrator} is no host of {layer.name}"
         found.append(Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}"))
     elif arbitrator and hosts == 1:

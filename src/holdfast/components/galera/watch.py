@@ -9,6 +9,7 @@ from holdfast.components.galera.names import (
     ARCHIVE_UNIT,
     BACKUP_UNIT,
     NOTE,
+    SITE_UNIT,
     STATUS_PORT,
     STATUS_UNIT,
     TLS,
@@ -33,7 +34,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--max-time", "2", "--cacert", f"{TLS}/ca.crt", url)
     read = partial(read_member, force=" ".join(tool("force")))
-    member = Probe("member", argv, read, units=(UNIT, STATUS_UNIT))
+    member = Probe("member", argv, read, units=(UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ())))
     if not store_of(context):
         return (member,)
     return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT)))

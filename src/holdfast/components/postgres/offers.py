@@ -2,10 +2,11 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.postgres.alerts import ALERTS, SITE_ALERTS
+from holdfast.components.postgres.alerts import ALERTS
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
+from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
@@ -16,7 +17,7 @@ from holdfast.model.terms import Terms
 def offers(names: Names, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
     """Return all that a member offers. ``several``: the file has more than one database; ``sites``: two sites."""
     terms = (_sql(names), _wal(names), _failover(names, several=several))
-    metrics = MetricsTerms(SITE_ALERTS if sites else ALERTS, to_all=True)
+    metrics = MetricsTerms(at_two_sites(ALERTS) if sites else ALERTS, to_all=True)
     return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
 
 

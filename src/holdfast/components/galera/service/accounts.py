@@ -15,6 +15,9 @@ from .session import Session, SilentError, StatementError, quoted
 # What a program ends with that is to be asked again later (sysexits.h).
 EX_TEMPFAIL = 75
 LIMIT_S = 60.0
+# The other site reads the log, and makes dumps.
+REPLICATOR = "holdfast_site"
+REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
 
 
 def hashed(password: str) -> str:
@@ -33,6 +36,7 @@ def statements(name: str, *passwords: str) -> tuple[str, ...]:
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {proof}",
         f"ALTER USER {user} {proof}",
+        *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else ()),
         *(f"GRANT ALL PRIVILEGES ON `{each}`.* TO {user}" for each in patterns(name)),
     )
 

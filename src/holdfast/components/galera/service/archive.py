@@ -70,11 +70,17 @@ def locked(what: str) -> Iterator[None]:
 # Log
 
 
+def is_archivist(facts: Facts, state: Data) -> bool:
+    """Tell whether this member makes the backups. At a standby site none does."""
+    serves = state.get("role") and not state.get("read_only")
+    return bool(serves) and archivist(state["members"], state["writer"]) == facts.own
+
+
 def upkeep(facts: Facts) -> None:
     """Do what is due, if this member is the one that makes the backups."""
     state = state_of(facts, facts.own)
     # Without places: an apply has taken the backups out of the facts, and removes this timer at its end.
-    if not facts.places or not state.get("role") or archivist(state["members"], state["writer"]) != facts.own:
+    if not facts.places or not is_archivist(facts, state):
         note(at=time.time(), busy=False, places={})
         return
     places = hand_over(facts, state["cluster"])
@@ -203,7 +209,7 @@ def listed(facts: Facts, *, thorough: bool) -> list[Data]:
     """Return what every place has."""
     problems = {}
     state = state_of(facts, facts.own)
-    if thorough and state.get("role") and archivist(state["members"], state["writer"]) == facts.own:
+    if thorough and is_archivist(facts, state):
         problems = {place: each["why"] for place, each in hand_over(facts, state["cluster"], anew=True).items()}
     kept, silent = everything(facts)
     return [

@@ -167,6 +167,9 @@ def remove(folder: Path) -> None:
 def prove(facts: Facts) -> bool:
     """Try the backup of the place that was tried longest ago; return whether it is good."""
     state = state_of(facts, facts.own)
+    if state.get("read_only"):
+        print("the site in charge makes the backups, and proves them")
+        return True
     if state.get("role") == WRITER and len(facts.members) > 1:
         print("this host serves its customers; another one proves the backups")
         return True

@@ -32,7 +32,7 @@ class Facts:
     a running server takes.
     ``domain``: of the numbers that all members give a transaction. ``store``: the program that keeps backups, "" for
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
-    whose answer is neither empty nor 0 in a good backup.
+    whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
     """
 
     own: str
@@ -51,6 +51,7 @@ class Facts:
     places: list[str]
     schedule: str
     questions: dict[str, str]
+    report: str = ""
 
     @property
     def others(self) -> tuple[str, ...]:

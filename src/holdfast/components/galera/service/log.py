@@ -47,6 +47,15 @@ def files(domain: int) -> Iterator[dict[str, Any]]:
         yield {"path": str(path), "name": name, "after": head.after, "upto": upto, "made": head.made}
 
 
+def since(opened: int, found: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return files as if they began when this site took over: what the other site wrote has other numbers."""
+    return [
+        each | {"after": opened, "name": f"{each['name']}-{opened}"} if each["after"] < opened else each
+        for each in found
+        if each["upto"] >= opened
+    ]
+
+
 def last_drop(domain: int) -> dict[str, Any]:
     """Return the last transaction that dropped or emptied something; nothing when none did."""
     for path in reversed(paths()):
@@ -86,7 +95,8 @@ def up_to(found: list[Transaction], goal: Goal) -> Iterator[Transaction]:
 def main(facts: Facts, act: str, *words: str) -> None:
     """Do what the words ask for, and print it."""
     if act == "files":
-        print(json.dumps(list(files(facts.domain))))
+        opened = json.loads(Path(facts.report).read_text())["details"]["opened"] if facts.report else 0
+        print(json.dumps(since(opened, files(facts.domain))))
     elif act == "drop":
         print(json.dumps(last_drop(facts.domain)))
     else:

@@ -24,6 +24,7 @@ class View:
     cluster: str
     position: int
     writer: str = ""
+    read_only: bool = False
 
     @property
     def serves(self) -> bool:
@@ -41,6 +42,7 @@ def view_of(status: Mapping[str, str], members: Sequence[str], writer: str) -> V
         cluster=status.get("wsrep_cluster_state_uuid", ""),
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
+        read_only=status.get("read_only") == "ON",
     )
 
 
@@ -48,7 +50,7 @@ def role_of(own: str, view: View) -> str:
     """Return the role of a member, "" when clients may not be sent to it."""
     if not view.serves:
         return ""
-    return WRITER if view.writer == own else REPLICA
+    return WRITER if view.writer == own and not view.read_only else REPLICA
 
 
 def archivist(members: Sequence[str], writer: str) -> str:

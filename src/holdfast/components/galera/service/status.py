@@ -1,8 +1,8 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Tell routers and other members how this one is, and see to it that there is a writer: galera-tool status FACTS
 
-- ``/writer``, ``/replica`` and ``/serves`` (either) answer 200 when clients may be sent here for that, else 503; 404
-  when no new ones may come, as it is about to hand over.
+- ``/writer``, ``/replica`` and ``/serves`` (either, at the site in charge) answer 200 when clients may be sent here
+  for that, else 503; 404 when no new ones may come, as it is about to hand over.
 - ``/state`` tells all of it as JSON, ``/metrics`` as figures.
 """
 
@@ -43,7 +43,8 @@ _VARIABLES = (
     "wsrep_last_committed",
 )
 _CHOSEN = ", ".join(map(quoted, _VARIABLES))
-_STATUS = f"""SELECT JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE)
+_STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
+    '$.read_only', IF(@@read_only, 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_CHOSEN})"""  # noqa: S608
 # Not `wsrep_incoming_addresses`: a member that joins beside another one may miss that one there for ever.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
@@ -131,6 +132,11 @@ class Member:
         view = self._view
         return role_of(self.facts.own, view) if view and time.monotonic() - self._seen_s < FRESH_S else ""
 
+    def is_read_only(self) -> bool:
+        """Tell whether it refuses writes, as all members of a standby site do."""
+        view = self._view
+        return not view or view.read_only
+
     def is_leaving(self) -> bool:
         """Tell whether it is about to hand over."""
         return time.monotonic() < float(read_json(self.facts.leaving).get("until_s", 0.0))
@@ -159,6 +165,7 @@ class Member:
             "members": [name for name in view.members if name in self.facts.members],
             "arbitrators": [name for name in view.members if name not in self.facts.members],
             "writer": view.writer,
+            "read_only": view.read_only,
             "cluster": view.cluster,
             "position": view.position,
             "ended": sorted(ended_here(self.facts)),
@@ -180,7 +187,7 @@ class Page(BaseHTTPRequestHandler):
             self._end(200, self.member.metrics())
         else:
             role = self.member.role()
-            fits = bool(role) and self.path in (f"/{role}", "/serves")
+            fits = role and (self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only()))
             self._end((404 if self.member.is_leaving() else 200) if fits else 503, role)
 
     def _end(self, status: int, text: str) -> None:

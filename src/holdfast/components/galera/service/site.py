@@ -1,0 +1,210 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""A member of a database with two sites: galera-tool site FACTS SETTINGS
+
+Every member keeps itself read-only unless its site may write, and reports to the other site. The one that is named in
+``holdfast.writer`` also takes the steps of `standby.py`.
+"""
+
+import json
+import sys
+import time
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from uuid import uuid4
+
+from holdfast.model import sites
+from holdfast.model.sites import Report, View
+
+from . import replication
+from .accounts import REPLICATOR
+from .facts import COPIES, Facts, read_facts, read_json, write_json
+from .replication import LIMIT_S, Source, disconnect, link_of, logged
+from .session import Session, SilentError, StatementError, quoted
+from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
+
+LOOK_S, BEAT_S, AGAIN_S = 0.25, 1.0, 2.0
+HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
+TROUBLE = (SilentError, StatementError, OSError, *sites.MALFORMED)
+_CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
+    JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """This member. ``far``: the addresses of the other site's; ``far_domain``: of their transactions."""
+
+    facts: Facts
+    session: Session
+    layer: str
+    site: str
+    far: dict[str, str]
+    far_domain: int
+    password: str
+
+    def source(self, host: str) -> Source:
+        """Return a member of the other site."""
+        return Source(self.facts, self.far[host], self.password, self.far_domain)
+
+    def rows(self) -> tuple[Heartbeat, Lineage]:
+        """Return what the database says of both sites."""
+        return Heartbeat(**json.loads(self._row(HEARTBEAT))), Lineage(**json.loads(self._row(LINEAGE)))
+
+    def _row(self, table: str) -> str:
+        try:
+            return "".join(self.session.ask(f"SELECT value FROM {table}")) or "{}"  # noqa: S608
+        except StatementError as error:
+            if str(error).startswith(("ERROR 1146", "ERROR 1049")):
+                return "{}"
+            raise
+
+    def put(self, table: str, value: Heartbeat | Lineage) -> None:
+        """Have a table with one row."""
+        for statement in (
+            f"CREATE TABLE IF NOT EXISTS {table} (number BIGINT PRIMARY KEY, value TEXT NOT NULL) ENGINE=InnoDB",
+            f"REPLACE INTO {table} VALUES (0, {quoted(json.dumps(asdict(value)))})",  # noqa: S608
+        ):
+            self.session.ask(statement, LIMIT_S)
+
+    def beat(self, last: Heartbeat, term: int, *, final: bool = False) -> None:
+        """Write the next heartbeat. It changes the row's key, so a replica that skips or repeats one stops."""
+        new = Heartbeat(last.number + 1, self.site, term, final, last.origin or uuid4().hex, time.time())
+        change = f"SET number = {new.number}, value = {quoted(json.dumps(asdict(new)))}"
+        self.session.ask(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", LIMIT_S)
+
+
+def lead(member: Member, view: View) -> None:
+    """Take the next step of the site in charge."""
+    (beat, lineage), far = member.rows(), view.reports(member.layer, member.far)
+    step = leading_step(member.site, view.term, beat, lineage, far)
+    if step is Step.FOLLOW:
+        follow(member, view, lineage)
+    elif step is Step.OPEN and not link_of(member.session).busy:
+        disconnect(member.session)
+        if not beat.site:
+            member.put(HEARTBEAT, beat)
+        beat, _ = member.rows()
+        member.put(LINEAGE, Lineage(logged(member.session, member.facts.domain), beat.token))
+        member.beat(beat, view.term.number)
+        print("this site may write")
+    elif step is Step.BEAT and abs(time.time() - beat.at) > BEAT_S - LOOK_S:
+        if lineage.source:
+            disconnect(member.session)
+            member.put(LINEAGE, replace(lineage, source=""))
+        member.beat(beat, view.term.number)
+
+
+def stand_by(member: Member, view: View, present: set[str]) -> None:
+    """Take the next step of the standby site. ``present``: the members that are in its cluster now."""
+    near, far = (
+        {host: each for host, each in view.reports(member.layer, hosts).items() if each.term == view.term.number}
+        for hosts in (present, member.far)
+    )
+    if not all(host in near and near[host].fenced for host in present):
+        return
+    beat, lineage = member.rows()
+    host = max((host for host, each in far.items() if each.writes), default="")
+    step = standby_step(member.site, view.term, beat, lineage, far.get(host))
+    if step is Step.CLOSE:
+        member.beat(beat, view.term.number, final=True)
+        print("this site has stopped writing")
+    elif step is Step.TURN:
+        begin(member, lineage, far[host], far[host].details["opened"])
+    elif step is Step.COPY:
+        copy(member, host, far[host])
+    elif step is Step.FOLLOW and (error := link_of(member.session).broken):
+        print(f"replication has ended with error {error}")
+        copy(member, host, far[host])
+    elif step is Step.FOLLOW:
+        follow(member, view, lineage)
+
+
+def begin(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
+    """Note that these data are those of a writer after one of its transactions."""
+    stale = logged(member.session, member.far_domain)
+    member.put(LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False))
+
+
+def follow(member: Member, view: View, lineage: Lineage) -> None:
+    """Replicate from a member of the other site that has the history of these data."""
+    far, link = view.reports(member.layer, member.far), link_of(member.session)
+    able = {member.far[host]: host for host, each in far.items() if each.details["history"] == lineage.source}
+    if not able or link.busy or (link.runs and link.address in able):
+        return
+    disconnect(member.session)
+    host, last = max(able.values()), logged(member.session, member.far_domain)
+    replication.connect(member.session, member.source(host), lineage.start if last == lineage.stale else last)
+    print(f"this site follows {host}")
+
+
+def copy(member: Member, host: str, writer: Report) -> None:
+    """Replace these data by those of a writer. They stay until the new ones are here, and then as a dump."""
+    (beat, lineage), fetched = member.rows(), COPIES / "other-site.sql.gz"
+    if beat.origin not in ("", writer.details["origin"]):
+        raise StatementError("the other site has another database, perhaps an empty one: these data stay as they are")
+    start = replication.fetch(member.source(host), fetched)
+    disconnect(member.session)
+    if beat.site and not lineage.copying:
+        name = time.strftime("diverged-%Y%m%dT%H%M%SZ", time.gmtime()) if beat.site == member.site else "outdated"
+        replication.dump(COPIES / f"{name}.sql.gz")
+        print(f"the data are copied anew; the old ones are in {COPIES}/{name}.sql.gz")
+    # Dumps take long: this site may have been put in charge meanwhile.
+    if look().term.site != member.site:
+        member.put(LINEAGE, Lineage(copying=True))
+        replication.load(fetched)
+        begin(member, Lineage(), writer, start)
+    fetched.unlink()
+
+
+def look() -> View:
+    """Return what this host knew last. Raises one of `TROUBLE`."""
+    return sites.read_view(Path(sites.VIEW).read_text())
+
+
+def set_writable(session: Session, wanted: bool) -> None:
+    """Let clients write, or not. The server first waits for commits that are under way."""
+    if session.ask("SELECT @@read_only + 0") == [str(int(wanted))]:
+        session.ask(f"SET GLOBAL read_only = {int(not wanted)}", LIMIT_S)
+
+
+def attend(member: Member) -> Report:
+    """Take one step, and return how this member is then. Raises one of `TROUBLE`."""
+    session, view = member.session, look()
+    if view.term.site != member.site:
+        set_writable(session, False)
+    # A member without a majority refuses to answer.
+    (answer,) = session.ask(f"SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1; {_CLUSTER}; SET wsrep_sync_wait = 0")
+    writer, cluster, present = json.loads(answer)
+    if writer != member.facts.own:
+        disconnect(session)
+    elif view.in_charge:
+        lead(member, view)
+    elif view.term.site != member.site:
+        stand_by(member, view, member.facts.members.keys() & present)
+    beat, lineage = member.rows()
+    writes = view.in_charge and may_write(member.site, view.term, beat, lineage)
+    set_writable(session, writes)
+    own = beat.site == member.site
+    follows = bool(lineage.source) and not own and (writer != member.facts.own or link_of(session).runs)
+    history = f"{cluster}/{lineage.opened}" if own else None
+    details = {"history": history, "origin": beat.origin, "opened": lineage.opened, "token": lineage.token}
+    until = 0.0 if lineage.copying else beat.at
+    return Report(view.term.number, writes, not writes, follows, [beat.number], until, details)
+
+
+def main(member: Member) -> None:
+    """Attend to this member for ever."""
+    said = ""
+    while True:
+        try:
+            write_json(member.facts.report, asdict(attend(member)))
+            said = ""
+        except TROUBLE as error:
+            # The client counts its lines, and names the number in each error.
+            if said != str(error).rpartition(": ")[2]:
+                said = str(error).rpartition(": ")[2]
+                print(error)
+        time.sleep(AGAIN_S if said else LOOK_S)
+
+
+if __name__ == "__main__":
+    main(Member(read_facts(sys.argv[1]), Session(), **read_json(sys.argv[2])))

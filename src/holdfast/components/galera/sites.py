@@ -1,0 +1,55 @@
+"""What a member has besides in a cluster with two sites; `service/site.py` does the work."""
+
+import json
+
+from holdfast.components.galera.names import CONFIGURATION, DOMAIN, REPLICATOR, SITE_UNIT, USER, secret, tool
+from holdfast.model.component import Context
+from holdfast.model.parts import Effect, File, Part, Unit, value
+from holdfast.model.programs import digest, shared
+from holdfast.model.sites import REPORTS
+from holdfast.model.spec import Spec
+from holdfast.model.templates import render
+
+SITE_MODULES = ("replication", "site", "standby")
+SETTINGS = f"{CONFIGURATION}/site.json"
+# The domains in between are those of the first site's members.
+SECOND_DOMAIN = DOMAIN + 100
+
+
+def domain_of(spec: Spec) -> int:
+    """Return the domain in which a site numbers its transactions. It is also the id of all its servers."""
+    return SECOND_DOMAIN if spec.site and spec.site.standby else DOMAIN
+
+
+def report_of(context: Context) -> str:
+    """Return the file in which a member reports to the other site; "" without sites."""
+    return f"{REPORTS}/{context.layer.name}/report.json" if context.spec.sites else ""
+
+
+def site_parts(context: Context, version: str) -> tuple[Part, ...]:
+    """Return the service that follows the term; ``version``: the digest of its programs."""
+    other, layer = context.spec.other, context.layer
+    if not other:
+        return ()
+    settings = {
+        "layer": layer.name,
+        "site": context.host.site,
+        "far": {name: other.host(name).address for name in other.layers[layer.name].hosts},
+        "far_domain": domain_of(other),
+        "password": value(secret(REPLICATOR)),
+    }
+    service = render(
+        __package__,
+        "site.service.j2",
+        layer=layer.name,
+        user=USER,
+        command=tool("site", SETTINGS),
+        reports=REPORTS.removeprefix("/run/"),
+        digest=f"{version} {digest((shared('holdfast.model.sites'),))}",
+    )
+    text = json.dumps(settings, indent=2) + "\n"
+    return (
+        File(SETTINGS, text, USER, USER, 0o600, SITE_UNIT, Effect.RESTART, sensitive=True),
+        File(f"/etc/systemd/system/{SITE_UNIT}", service, unit=SITE_UNIT, effect=Effect.RESTART),
+        Unit(SITE_UNIT),
+    )

@@ -1,0 +1,88 @@
+"""Galera's rules for two sites, in every order of events: terms arrive late, and so do changes."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+import pytest
+
+from holdfast.components.galera.service import standby
+from holdfast.components.galera.service.log import since
+from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
+from holdfast.model.sites import Report, Term
+
+
+@dataclass(frozen=True)
+class Site:
+    """``log``: its heartbeats. One that is not final also stands for what clients wrote after it."""
+
+    name: str
+    term: Term
+    log: tuple[Heartbeat, ...]
+    lineage: Lineage
+
+    @property
+    def report(self) -> Report:
+        writes = self.term.site == self.name and standby.may_write(self.name, self.term, self.log[-1], self.lineage)
+        history = f"{self.name}/{self.lineage.opened}" if self.log[-1].site == self.name else None
+        details = {"history": history, "token": self.lineage.token}
+        return Report(self.term.number, writes, not writes, False, [], 0.0, details)
+
+
+def stepped(own: Site, far: Site, *, heard: bool, lossy: bool) -> Site:
+    """Return a site after its next step, and check what that step relies on."""
+    last, told, history = own.log[-1], far.report, far.report.details["history"]
+    if own.term.site == own.name:
+        step = standby.leading_step(own.name, own.term, last, own.lineage, {far.name: told} if heard else {})
+    else:
+        writer = told if heard and told.writes and far.term == own.term else None
+        step = standby.standby_step(own.name, own.term, last, own.lineage, writer)
+    log = (*own.log, Heartbeat(last.number + 1, own.name, own.term.number, step is Step.CLOSE))
+    if step is Step.OPEN:
+        assert lossy or own.log == far.log, "takes over without all data"
+        return replace(own, log=log, lineage=Lineage(len(own.log), last.token))
+    if step is Step.CLOSE or (step is Step.BEAT and [each.term for each in own.log].count(own.term.number) < 2):
+        return replace(own, log=log, lineage=replace(own.lineage, source=""))
+    if step is Step.COPY:
+        assert lossy, "a planned switch needs no copy"
+        return replace(own, log=far.log, lineage=Lineage(source=history))
+    if step is Step.TURN:
+        assert own.log == far.log[: far.lineage.opened]
+        return replace(own, lineage=replace(own.lineage, source=history))
+    if step is Step.FOLLOW and heard and own.lineage.source == history:
+        assert own.log == far.log[: len(own.log)], "mixes two histories"
+        return replace(own, log=far.log[: len(own.log) + 1])
+    return own
+
+
+def explore(*terms: Term) -> set[frozenset[Site]]:
+    lossy = any(each.lost for each in terms)
+
+    def after(own: Site, far: Site) -> Iterator[frozenset[Site]]:
+        learned = (replace(own, term=each) for each in terms if each > own.term)
+        acted = (stepped(own, far, heard=heard, lossy=lossy) for heard in (True, False))
+        return (frozenset((each, far)) for each in (*learned, *acted))
+
+    north = Site("north", Term(1, "north"), (Heartbeat(1, "north", 1),), Lineage())
+    seen, fresh = set(), {frozenset((north, replace(north, name="south", lineage=Lineage(source="north/0"))))}
+    while fresh:
+        seen |= fresh
+        fresh = {state for one, other in fresh for state in (*after(one, other), *after(other, one))} - seen
+    return seen
+
+
+def test_planned_switches_lose_nothing_and_never_have_two_writers() -> None:
+    states = explore(Term(2, "south"), Term(3, "north"), Term(4, "south"))
+    assert not any(one.report.writes and other.report.writes for one, other in states)
+    assert any(each.report.writes and each.term.number == 4 for state in states for each in state)
+
+
+@pytest.mark.parametrize("lost", [(True, False, True), (False, True, True), (True, True, False)])
+def test_histories_are_never_mixed_when_a_site_is_given_up(lost: tuple[bool, bool, bool]) -> None:
+    states = explore(*map(Term, (2, 3, 4), ("south", "north", "south"), lost))
+    assert any(one.log == other.log and one.log[-1].term == 4 for one, other in states)
+
+
+def test_a_restore_cannot_reach_across_the_other_sites_term() -> None:
+    files = [{"name": "1", "after": 0, "upto": 5}, {"name": "2", "after": 5, "upto": 20}]
+    assert since(0, iter(files)) == files
+    assert since(9, iter(files)) == [{"name": "2-9", "after": 9, "upto": 20}]
