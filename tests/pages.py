@@ -37,11 +37,11 @@ FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"
 COMMON = 5
 EXIT_MEANINGS = {
     Exit.OK: "done; healthy; nothing to report",
-    Exit.ERROR: "a fault of the input, or something failed: the message says what, where and why",
+    Exit.ERROR: "invalid input, or an operation failed: the message says what, where and why",
     Exit.USAGE: "the command line itself is wrong",
     Exit.DEGRADED: "the cluster is degraded or down, a host does not answer, or an audit found something",
     Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
-    Exit.UNKNOWN: "it cannot be told: nobody answers, or too little happened for a verdict",
+    Exit.UNKNOWN: "unknown: no host answers, or too little happened for a verdict",
     Exit.DRIFT: "servers differ: from what Holdfast left there (`diff`), or from the file (`plan --exit-code`)",
     Exit.UNFIT: "Holdfast does not fit your answers (`init`)",
     Exit.LOCKED: "somebody else is changing the cluster; the message says who",
@@ -60,7 +60,7 @@ SERVERS = {
 UNIT_FAULTS = {
     "kill": "kills it with all its processes",
     "down": "kills it and keeps it from starting",
-    "hang": "stops it where it stands (SIGSTOP)",
+    "hang": "pauses it (SIGSTOP)",
     "restart": "restarts it",
 }
 
@@ -78,9 +78,9 @@ def verbs() -> dict[str, Command]:
 def cli_page() -> str:
     """Return docs/reference/cli.md."""
     text = (
-        "Data goes to stdout, talk to stderr. `-o json` gives data with a `schema_version`. "
-        "`NO_COLOR` is honoured, and nothing moves when the output is no terminal. `holdfast --install-completion` "
-        "sets up completion for your shell. `-h` after any verb shows the same as below."
+        "Data goes to stdout, and messages to stderr. `-o json` prints JSON with a `schema_version`. `NO_COLOR` is "
+        "honoured, and output is animated only on a terminal. `holdfast --install-completion` sets up shell "
+        "completion. Add `-h` to any verb to see its help."
     )
     sections = [_section(words, command) for words, command in sorted(verbs().items())]
     common = ["## Common options", "", "| option | meaning |", "|---|---|", *_common_rows()]
@@ -183,8 +183,9 @@ def plan_page(answers: Path) -> str:
 def components_page() -> str:
     """Return docs/reference/components.md, for the design of the example."""
     intro = (
-        "What Holdfast composes. Each has a page of its own: ports, files, why each setting has its value, how it "
-        "fails and heals, limits. Kinds are the words in which components meet (see ARCHITECTURE.md)."
+        "Holdfast builds a cluster from these components. Each page covers ports, files, the reasons for its "
+        "settings, failures and limits. Components connect through the kinds of service that they offer and need "
+        "(see ARCHITECTURE.md)."
     )
     head = ["| component | what it is | kind of layer | offers | needs |", "|---|---|---|---|---|"]
     rows = [_component_row(each) for each in registry().values()]
@@ -216,9 +217,9 @@ def _listed(words: set[str]) -> str:
 def faults_page(design: Design) -> str:
     """Return docs/reference/faults.md, for the design of the example."""
     intro = (
-        "Every way in which Holdfast breaks a cluster on purpose. Which there are follows from a design; this is the "
-        "example's. A fault that needs `power`, `freeze`, `cut`, `loss`, `delay` or `full_disk` needs something "
-        "under the machines, such as the lab; the others are done over SSH."
+        "These are the faults that drills can inject into the example cluster. Yours depend on your cluster file. "
+        "Faults that need only SSH also work on real servers; the others need the lab. Codes identify known "
+        "disasters, and the last table lists the main ones."
     )
     meanings = [f"| `{word}` | {meaning} |" for word, meaning in words().items()]
     parts = (
@@ -226,9 +227,9 @@ def faults_page(design: Design) -> str:
         FRESH,
         _wrapped(intro),
         "## Faults\n\n" + _faults_table(faults_of(design)),
-        "## Whom they are aimed at\n\n" + "\n".join(["| word | hosts |", "|---|---|", *meanings]),
+        "## Targets\n\n" + "\n".join(["| word | hosts |", "|---|---|", *meanings]),
         "## Drills\n\n" + _scenarios_table(design),
-        "## The first set of known disasters\n\n" + _disasters_table(design),
+        "## Known disasters\n\n" + _disasters_table(design),
     )
     return "\n\n".join(part.strip("\n") for part in parts) + "\n"
 
@@ -342,8 +343,8 @@ def alerts_page(*designs: Design) -> str:
         if alert.remedy != "nothing"
     }
     text = (
-        "What people are told when something is wrong ([how](../how-to/alerts.md)). *Urgent* is what customers "
-        "notice, or will within hours."
+        "These are the alerts that a cluster can send ([set them up](../how-to/alerts.md)). An alert is *urgent* if "
+        "customers are affected now, or will be within hours."
     )
     rows = (
         f"| `{name}` | {_sentence(alert.what)} | {_sentence(alert.remedy).replace('|', chr(92) + '|')} | "
@@ -359,4 +360,4 @@ def _sentence(template: str) -> str:
     text = re.sub(r"\{\{ with query \(.*?\{\{ end \}\}", "*what `holdfast status` says*", template)
     text = re.sub(r"\{\{ with .*?\{\{ end \}\}", "", text)
     text = re.sub(r"\{\{ \$labels\.(\w+) \}\}", r"*\1*", text)
-    return re.sub(r"\{\{ \$value[^}]*\}\}", "*so much*", text)
+    return re.sub(r"\{\{ \$value[^}]*\}\}", "*N*", text)

@@ -1,6 +1,7 @@
 """Alerts: who is told and how, which rules there are, and how members tell of themselves."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -90,7 +91,9 @@ def test_a_server_understands_an_answer_as_the_operator_does(component: str, sam
 def test_readers_need_nothing_that_is_not_on_a_server() -> None:
     for path in house.COMPONENTS.glob("*/readings.py"):
         ours = [line for line in path.read_text().splitlines() if line.startswith("from holdfast")]
-        assert all(line.startswith("from holdfast.model.watch import") for line in ours), path
+        needed = {re.sub(r"from holdfast\.model(?:\.| import )(\w+).*", r"\1", line) for line in ours}
+        sources = "".join(each.read_text() for each in path.parent.glob("*.py"))
+        assert needed <= {"watch", *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources)}, path
 
 
 def test_what_a_member_says_is_one_line_of_figures() -> None:

@@ -18,7 +18,7 @@ def alert_list(
 
 
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:
-    """Have an alert sent to everybody who is told of them. It says that it is a trial, and ends after a minute."""
+    """Send a test alert to all receivers. It resolves after a minute."""
     cluster = cluster_of(file, open_design(file), without=without or ())
     host = asyncio.run(cluster.try_alerts())
     say(f"everybody who is told of alerts has taken it from {host}; that it is over comes within a minute")

@@ -41,7 +41,7 @@ def audit(
 
     It tries every port from this computer and between the servers, and compares them with the design. It looks for
     known holes and missing updates, secrets that others can read, who may log in, and how the front door speaks TLS.
-    Exit code 3 for findings above low, 5 when something could not be told.
+    Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
     design, former = open_design(file), _former(file)
     cluster = cluster_of(file, design, without=without or ())

@@ -27,14 +27,14 @@ from holdfast.views.backups import backups_lines
 def backup_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Show every place that keeps backups: from when to when a database can be restored, and what it takes there."""
+    """List each backup repository, with the period that can be restored and the space used."""
     _show(cluster_of(file, open_design(file), without=without or ()), output)
 
 
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Try whether new log arrives in every place. Exit code 3 when it does not, or when there is no backup."""
+    """Check that new log reaches every repository. Exit code 3 if it does not, or if there is no backup."""
     found = _show(cluster_of(file, open_design(file), without=without or ()), output, thorough=True)
     sick = [each for each in found if each.problem]
     if sick or not found:
@@ -55,7 +55,7 @@ def backup_run(
     timeout_s: TimeoutOption = 180.0,
     without: WithoutOption = None,
 ) -> None:
-    """Make a full backup in every place now. It goes on when the connection is lost; the same command follows it."""
+    """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without or ()))
     show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without), yes)

@@ -20,7 +20,9 @@ def check(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     show_all: Annotated[bool, typer.Option("--explain", help="Show every setting with its default.")] = False,
-    failures: Annotated[bool, typer.Option("--failures", help="Show what every failure costs, also of two.")] = False,
+    failures: Annotated[
+        bool, typer.Option("--failures", help="Show the cost of single and double failures.")
+    ] = False,
 ) -> None:
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)

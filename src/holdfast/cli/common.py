@@ -41,10 +41,10 @@ WithoutOption = Annotated[
 ]
 ListsOption = Annotated[
     Path | None,
-    typer.Option("--lists", help="A folder with lists of known holes that were carried here; nothing is fetched."),
+    typer.Option("--lists", help="Read vulnerability lists from this folder instead of downloading them."),
 ]
 TakeOverOption = Annotated[
-    bool, typer.Option("--take-over", help="Agree to the end of services that run there already; their data stays.")
+    bool, typer.Option("--take-over", help="Stop conflicting services permanently; their data stays.")
 ]
 
 CLUSTER_FILE = Path("cluster.yaml")

@@ -16,7 +16,7 @@ NO_PAGE = "no host serves the page: add metrics: {} under layers, and apply"
 
 
 def console(file: FileOption = CLUSTER_FILE) -> None:
-    """Open the page that shows how the cluster is, over SSH. It stays open until Ctrl-C."""
+    """Open the web console over SSH. It stays open until Ctrl-C."""
     design = open_design(file)
     pages = design.by_host(lambda engine: engine.monitoring.web_console)
     if not pages:

@@ -89,9 +89,7 @@ def import_(
         str, typer.Option("--into", help="The folder of the application that gets them, when it has several.")
     ] = "",
     app: AppOption = "",
-    replace: Annotated[
-        bool, typer.Option("--replace", help="Put it into the place of what is there, which is lost.")
-    ] = False,
+    replace: Annotated[bool, typer.Option("--replace", help="Overwrite the existing data, which is lost.")] = False,
     plan: Annotated[
         bool, typer.Option("--plan", help="Only print the plan of the move: steps, expected outage, the way back.")
     ] = False,

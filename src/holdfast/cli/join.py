@@ -18,7 +18,7 @@ from holdfast.runner.vault import Vault
 
 def join(
     copy: Annotated[
-        Path | None, typer.Option("--from", help="A folder with a copy that backups kept, when no server is there.")
+        Path | None, typer.Option("--from", help="A backup's state folder, for when no server is left.")
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:

@@ -50,7 +50,7 @@ def load(
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
-    """Raise the number of visitors until they wait too long; say how many are served, and what is at its limit.
+    """Raise the number of visitors until they wait too long; say how many are served, and name the bottleneck.
 
     It ends as soon as answers come late. Visitors of the sample shop also order.
     """

@@ -24,13 +24,13 @@ UNITS_OF_TIME = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w":
 
 def logs(
     words: Annotated[list[str] | None, typer.Argument(help="Words that must all be in a line.")] = None,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with each new line.")] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Follow new lines.")] = False,
     app: Annotated[str, typer.Option("--app", help="Only lines of this layer or component: shop, database.")] = "",
     host: Annotated[list[str] | None, typer.Option("--host", help="Only lines of this host.")] = None,
     unit: Annotated[list[str] | None, typer.Option("--unit", help="Only lines of this systemd unit.")] = None,
-    level: Annotated[str, typer.Option("--level", help="Only lines as bad as this: error, warning, …")] = "debug",
-    since: Annotated[str, typer.Option("--since", help="From when on: 90s, 15m, 2h, 3d, or a moment.")] = "",
-    until: Annotated[str, typer.Option("--until", help="Up to when, written alike.")] = "",
+    level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
+    since: Annotated[str, typer.Option("--since", help="Start: 90s, 15m, 2h or 3d ago, or a time.")] = "",
+    until: Annotated[str, typer.Option("--until", help="End, in the same format.")] = "",
     lines: Annotated[int, typer.Option("--lines", "-n", min=1, help="How many at most, the newest.")] = 100,
     file: LongFileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
@@ -38,7 +38,7 @@ def logs(
 ) -> None:
     """Show the newest log lines of all hosts that meet every condition, the oldest first.
 
-    A word is found as a whole; in small letters it is found in capitals, too. Several words in quotes are a phrase.
+    Only whole words match, and lower case also matches upper case. Several words in quotes are a phrase.
     """
     design, now = open_design(file), datetime.now().astimezone()
     if level not in LEVELS:

@@ -41,7 +41,7 @@ def release(
     yes: YesOption = False,
     timeout_s: TimeoutOption = 60.0,
 ) -> None:
-    """Put what lies in the application's source directory live, host by host behind health gates.
+    """Deploy the application's source directory, host by host behind health gates.
 
     When the new release fails or does not become healthy, the one before comes back by itself.
     """
@@ -59,7 +59,7 @@ def release(
 def release_rollback(
     name: NameArgument = "", file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = 60.0
 ) -> None:
-    """Put the release before the present one live again."""
+    """Roll back to the previous release."""
     spec = load(file)
     layer = _source(file, spec, name).name
     line = Releases.beside(file).line(layer)[:-1]

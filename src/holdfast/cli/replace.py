@@ -28,9 +28,7 @@ from holdfast.wire.ssh import HostKey, KnownKeys, shown_key
 
 
 def replace(
-    hosts: Annotated[
-        list[str], typer.Argument(help="The hosts whose machines are others now, at the same addresses.")
-    ],
+    hosts: Annotated[list[str], typer.Argument(help="The hosts that have new machines at the same addresses.")],
     host_key: Annotated[
         list[str] | None,
         typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
@@ -40,9 +38,9 @@ def replace(
     timeout_s: TimeoutOption = 180.0,
     take_over: TakeOverOption = False,
 ) -> None:
-    """Put new, empty servers into the place of dead ones. Run it again when it was interrupted.
+    """Replace dead servers with new, empty ones. Run it again if it was interrupted.
 
-    Refused while the others could not do without them: for a quorum, or for the only copy of data. When all HOSTS are
+    It refuses if that would cost a quorum, or the only copy of some data. When all HOSTS are
     named, none of the old ones is left: the databases come from their backups.
     """
     design = open_design(file)

@@ -54,22 +54,20 @@ def restore(
     ] = "",
     database: Annotated[
         str,
-        typer.Option(
-            "--database", help="Of several databases in the layer only this one; with --table: where it is."
-        ),
+        typer.Option("--database", help="Restore only this database; with --table, the table's database."),
     ] = "",
     layer: Annotated[
         str, typer.Option("--layer", help="The layer whose data goes back; for an application, its files.")
     ] = "database",
     missing: Annotated[
         bool,
-        typer.Option("--missing", help="Of files only those that are gone; none is overwritten."),
+        typer.Option("--missing", help="Restore only missing files; overwrite nothing."),
     ] = False,
     keep_release: Annotated[
         bool,
         typer.Option(
             KEEP,
-            help="The application's release stays, and its before_release runs again; else the fitting one returns.",
+            help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
         ),
     ] = False,
     file: FileOption = CLUSTER_FILE,

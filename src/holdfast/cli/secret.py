@@ -18,9 +18,9 @@ NEXT = "holdfast apply brings it to the servers, one after the other"
 
 
 def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
-    """Give an application a variable that nobody else may know.
+    """Give an application a secret environment variable.
 
-    Its value is asked for, or read from standard input; a line's end behind it does not belong to it.
+    It prompts for the value, or reads it from standard input. A trailing newline is removed.
     """
     text = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
     if not text.strip() or "\0" in text:
@@ -30,7 +30,7 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
 
 
 def secret_remove(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
-    """Take a variable away again that `secret set` gave."""
+    """Remove a variable that was set with `secret set`."""
     design = open_design(file)
     layer = application(file, design.spec, app)
     if name not in design.spec.given.get(layer, ()):

@@ -6,7 +6,7 @@ from holdfast.runner.site import RunError
 
 
 def state_key(file: FileOption = CLUSTER_FILE) -> None:
-    """Print the recovery key. Write it on paper: with it any computer can go on, without it none."""
+    """Print the recovery key. Write it on paper: you need it to manage the cluster from another computer."""
     vault = cluster_of(file, open_design(file)).vault
     if vault.is_new:
         raise RunError(f"{vault.path} is not there: the first apply makes the key")

@@ -16,7 +16,7 @@ from holdfast.views.tables import step_lines
 
 
 def switchover(
-    to: Annotated[str, typer.Option("--to", help="The host that shall lead; any healthy one when not given.")] = "",
+    to: Annotated[str, typer.Option("--to", help="The new leader; by default any healthy host.")] = "",
     layer: Annotated[str, typer.Option("--layer", help="The layer whose leader moves.")] = "database",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,

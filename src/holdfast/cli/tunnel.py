@@ -27,10 +27,10 @@ def tunnel(
     app: AppOption = "",
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Lead to an application's database or cache as the application itself reaches it: always to the present leader.
+    """Open a tunnel to an application's database or cache. It always reaches the current leader.
 
     Without a command the address is printed, with its password, and good until Ctrl-C. A command finds it in
-    DATABASE_URL or CACHE_URL, and its end is the end.
+    DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
     """
     if what not in VARIABLES:
         raise UsageError(f"{what!r} is neither database nor cache: holdfast tunnel database -- {what}")

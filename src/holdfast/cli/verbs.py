@@ -50,7 +50,7 @@ VERBS = {
     ),
     "check": Verb(
         FIRST,
-        "Faults of the cluster file, and what each failure would cost.",
+        "Errors in the cluster file, and what each failure would cost.",
         (
             "holdfast check",
             "holdfast check --explain",
@@ -98,7 +98,7 @@ VERBS = {
     "backup": Verb(LOOK, "Which backups there are, and how far back they reach; make one now."),
     "backup list": Verb(
         LOOK,
-        "From when to when each database can be restored.",
+        "The period that each database can be restored to.",
         ("holdfast backup list", "holdfast backup list -o json"),
     ),
     "backup check": Verb(
@@ -126,17 +126,17 @@ VERBS = {
     ),
     "audit": Verb(
         LOOK,
-        "Known holes, open ports, readable secrets, who may log in: a report for your auditor.",
+        "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
         ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
     ),
-    "console": Verb(LOOK, "Open the page that shows how the cluster is.", ("holdfast console",)),
+    "console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
     "alert": Verb(LOOK, "What is wrong now, as people were told; try whether they are."),
     "alert list": Verb(
         LOOK,
         "The alerts in force, and what to do.",
         ("holdfast alert list", "holdfast alert list -o json"),
     ),
-    "alert test": Verb(LOOK, "Send an alert that says it is a trial.", ("holdfast alert test",)),
+    "alert test": Verb(LOOK, "Send a test alert.", ("holdfast alert test",)),
     "apply": Verb(
         CHANGE,
         "Bring the servers to the design, behind health gates.",
@@ -187,7 +187,7 @@ VERBS = {
     ),
     "replace": Verb(
         CHANGE,
-        "Put an empty server into the place of a dead one.",
+        "Replace a dead server with an empty one.",
         (
             "holdfast replace b",
             "holdfast replace b --host-key SHA256:… --yes",
@@ -200,15 +200,15 @@ VERBS = {
         "Put a new release of the application live, host by host.",
         ("holdfast release", "holdfast release news", "holdfast release rollback news"),
     ),
-    "release rollback": Verb(CHANGE, "Put the release before the present one live.", ("holdfast release rollback",)),
+    "release rollback": Verb(CHANGE, "Roll back to the previous release.", ("holdfast release rollback",)),
     "secret": Verb(CHANGE, "Passwords and keys that applications get from you."),
     "secret set": Verb(
         CHANGE,
-        "Give an application a variable that nobody else may know.",
+        "Give an application a secret environment variable.",
         ("holdfast secret set STRIPE_KEY", "holdfast secret set STRIPE_KEY --app shop <key.txt"),
     ),
-    "secret list": Verb(LOOK, "The names of these variables, by application.", ("holdfast secret list",)),
-    "secret remove": Verb(CHANGE, "Take a variable away again.", ("holdfast secret remove STRIPE_KEY",)),
+    "secret list": Verb(LOOK, "The names of each application's secrets.", ("holdfast secret list",)),
+    "secret remove": Verb(CHANGE, "Remove a secret variable.", ("holdfast secret remove STRIPE_KEY",)),
     "run": Verb(
         CHANGE,
         "Run a command with an application's files, environment and user.",
@@ -216,7 +216,7 @@ VERBS = {
     ),
     "import": Verb(
         CHANGE,
-        "Bring the database and the uploads of an old site.",
+        "Import the database and uploads of an existing site.",
         (
             "holdfast import --plan",
             "holdfast import old.sql.gz",
@@ -226,7 +226,7 @@ VERBS = {
     ),
     "tunnel": Verb(
         LOOK,
-        "Lead a program on this computer to an application's database or cache.",
+        "Connect a local program to an application's database or cache.",
         (
             "holdfast tunnel database                  # prints an address for any tool",
             """holdfast tunnel database -- sh -c 'psql "$DATABASE_URL" <dump.sql'""",
@@ -285,7 +285,7 @@ VERBS = {
     ),
     "load": Verb(
         PROVE,
-        "How many visitors the cluster can serve, and what is at its limit then.",
+        "How many visitors the cluster can serve, and where the bottleneck is.",
         ("holdfast load", "holdfast load --failures", "holdfast load --app news --page / --page /search?q=tea"),
     ),
     "demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast demo",)),

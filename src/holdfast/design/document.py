@@ -151,15 +151,15 @@ class Section(BaseModel):
 
 
 class HostEntry(Section):
-    """One server. An address alone may stand for it."""
+    """One server. You can also give just its address."""
 
-    address: Address = Field(examples=["10.77.0.11"], description="IPv4 address; its own, inside the network.")
+    address: Address = Field(examples=["10.77.0.11"], description="Unique IPv4 address inside the network.")
     zone: Zone | None = Field(
         default=None,
         description="Failure domain: what can fail together (rack, room, power feed). By default the host's name: "
         "a domain of its own.",
     )
-    site: LayerName | None = Field(default=None, description="Its site. By default the one that is no standby.")
+    site: LayerName | None = Field(default=None, description="Its site. By default the one that is not the standby.")
 
 
 class SiteEntry(Section):
@@ -173,7 +173,7 @@ class SiteEntry(Section):
     )
     vip: Address | None = Field(
         default=None,
-        description="Its floating address. That of the edge layer belongs to the site that is no standby.",
+        description="Its floating address. The first site uses the edge layer's.",
     )
 
 
@@ -241,7 +241,7 @@ class SshEntry(Section):
     key: KeyFile = Field(default="", description="Private key file; by default the agent's keys and the usual files.")
     operators: dict[OperatorName, PublicKey] = Field(
         default_factory=dict,
-        description="Whose public key may log in as that user, by name. `apply` removes all other keys. Without "
+        description="Public keys that may log in as that user, by owner. `apply` removes all other keys. Without "
         "this list, Holdfast leaves the keys alone.",
     )
 
@@ -253,8 +253,7 @@ class DrillsEntry(Section):
     stop_after: StopAfter = Field(
         default=120.0,
         json_schema_extra={"default": "120s"},
-        description="A drill heals at once and stops when no order and no write to the database was acknowledged "
-        "for so long.",
+        description="A drill removes its faults and stops if no order or database write succeeds for this long.",
     )
 
 
@@ -279,7 +278,7 @@ HostForm = Annotated[
 
 
 class Document(Section):
-    """A cluster of Holdfast: its servers, what runs on them, and what was promised."""
+    """A Holdfast cluster: its servers, what runs on them, and its promises."""
 
     name: ClusterName = Field(examples=["shop"], description="Name of the cluster.")
     network: Network | None = Field(
@@ -292,13 +291,15 @@ class Document(Section):
         description="The servers: name (a DNS label) → address, or address and zone.",
     )
     sites: dict[LayerName, SiteEntry] = Field(
-        default_factory=dict, description="Two places, of which one follows the other and can take over."
+        default_factory=dict, description="Two sites: a standby follows the site in charge and can take over."
     )
     layers: dict[LayerName, LayerEntry] = Field(
         json_schema_extra={"minProperties": 1},
         description="What runs where: name → kind, engine, hosts and the engine's options.",
     )
-    promises: PromisesEntry = Field(default_factory=PromisesEntry, description="What was promised, to be measured.")
-    ssh: SshEntry = Field(default_factory=SshEntry, description="How the servers are reached by Holdfast.")
-    drills: DrillsEntry = Field(default_factory=DrillsEntry, description="Failures on purpose.")
+    promises: PromisesEntry = Field(
+        default_factory=PromisesEntry, description="Recovery and durability targets, which drills measure."
+    )
+    ssh: SshEntry = Field(default_factory=SshEntry, description="How Holdfast connects to the servers.")
+    drills: DrillsEntry = Field(default_factory=DrillsEntry, description="Settings for fault injection.")
     patch: PatchEntry = Field(default_factory=PatchEntry, description="Security updates on a schedule.")

@@ -11,12 +11,12 @@ from holdfast.model.contract import Component
 _INTRODUCTION = """\
 # cluster.yaml
 
-<!-- Written by tests/test_load.py from the schema: run it with UPDATE_DOCS=1 after a change of an option. -->
+<!-- Written by tests/test_load_sources.py from the schema: run `make docs` after you change an option. -->
 
 One YAML 1.2 file describes a cluster. Unknown keys are errors, the order of keys and of hosts in a layer has no
-meaning, and `no`, `on` and `yes` are texts, not booleans. `holdfast check --explain` shows every setting of a file
+meaning, and `no`, `on` and `yes` are strings, not booleans. `holdfast check --explain` shows every setting of a file
 with its value, defaults included; `holdfast schema` prints the JSON Schema for editors. Durations are numbers of
-seconds, or texts with a unit: `500ms`, `30s`, `2m`, `1h`.
+seconds, or strings with a unit: `500ms`, `30s`, `2m`, `1h`.
 """
 _EVERY_LAYER = """\
 ## Every layer

@@ -15,7 +15,7 @@ UserName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9-]{0,31}", "a nam
 
 
 class Page(BaseModel):
-    """The page that shows how the cluster is."""
+    """Settings of the web console."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -36,7 +36,7 @@ PAGE_PORT = 8443
 class MonitoringOptions(Options):
     """Options that every engine of metrics has."""
 
-    page: Page = Field(default=Page(), description="The page that shows how the cluster is.")
+    page: Page = Field(default=Page(), description="Settings of the web console.")
 
     @property
     def alerts_somebody(self) -> bool:

@@ -51,8 +51,8 @@ class EntryOptions(Options):
     interface: Interface = Field(default="", description="Interface that carries it; by default the host's own.")
     announce: Announce | None = Field(
         default=None,
-        description="How customers follow where the network does not lead them: `{command, dry_run, packages, key}` "
-        "moves a provider's address, `{dns, key}` points your domains to the site in charge.",
+        description="Redirects traffic where the network cannot: `{command, dry_run, packages, key}` moves a "
+        "provider's address, `{dns, key}` points your domains to the site in charge.",
     )
     acme: str = Field(
         default="",
@@ -89,19 +89,19 @@ class SiteOptions(Options):
 
     domains: tuple[SiteName, ...] = Field(
         default=(),
-        description="DNS names under which visitors find it; every other name gets a 404. One application alone may "
-        "do without: then it answers to any name.",
+        description="The application's DNS names; other names get a 404. A single application may omit this to "
+        "answer to any name.",
     )
     files: tuple[SubFolder, ...] = Field(
         default=(),
-        description="Directories with files of its own that are backed up, below the one that it may write to "
-        "(/var/lib/app, or app-NAME after a name of its own): uploads, or . for all. One whose last word is the name "
-        "of a layer of kind files is the same on all hosts: wp-content/uploads with uploads: {kind: files}.",
+        description="Directories to back up, relative to /var/lib/app (or /var/lib/app-NAME): uploads, or . for all. "
+        "A directory is shared between hosts if its last part names a layer of kind files: "
+        "wp-content/uploads with uploads: {kind: files}.",
     )
     cache: str = Field(
         default="",
-        description="Layer of kind cache that it uses; by default each; none: it wants no cache. "
-        "What it keeps there is its own: no other application reaches it.",
+        description="The cache layer to use, or none. By default it uses all. Other applications cannot reach its "
+        "data, unless the cache is sharded.",
     )
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:

@@ -109,7 +109,7 @@ class Place(BaseModel):
 
 
 class BackupOptions(Options):
-    """Options that every engine of backups has."""
+    """Options common to all backup engines."""
 
     to: tuple[Place, ...] = Field(
         default=(),
@@ -122,8 +122,7 @@ class BackupOptions(Options):
     )
     check: Mapping[str, str] = Field(
         default_factory=dict,
-        description="Your own questions to a backup that is tried: name of a database: query. The answer must not be "
-        "empty, 0 or false.",
+        description="Queries for the test restore, by database name. A result must not be empty, 0 or false.",
     )
 
 

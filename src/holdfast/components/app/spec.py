@@ -66,7 +66,10 @@ class Worker(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    command: Command = Field(min_length=1, description="What is run; no shell.")
+    command: Command = Field(
+        min_length=1,
+        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
+    )
     single: bool = Field(
         default=False,
         description="Whether one host at a time runs it, and another takes over when it dies; else every host does.",
@@ -81,7 +84,10 @@ class Job(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    command: Command = Field(min_length=1, description="What is run; no shell.")
+    command: Command = Field(
+        min_length=1,
+        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
+    )
     at: Calendar = Field(description="When: 03:00, hourly, Mon 08:00, *:0/15. The times of systemd's timers.")
     stop_within: Duration = Field(
         default="10min",
@@ -94,41 +100,41 @@ class AppOptions(SiteOptions):
     """Options of an application: any program that speaks HTTP."""
 
     path: PathPrefix = Field(
-        default="", description="Below its domains it has this path only (/wiki), which it sees in every request."
+        default="", description="Serve only this path of its domains (/wiki). The prefix is not stripped."
     )
 
     source: str = Field(default="", description="Directory of the application beside this file.")
-    package: PackageName = Field(default="", description="Or: the Debian package that brings the application.")
+    package: PackageName = Field(default="", description="Debian package to run, instead of a source.")
     image: ImageName = Field(
         default="",
-        description="Or: the container image that is the application (registry.example.org/me/shop:1.4). With a "
-        "source: the file there by which it is built (Containerfile), or that holds it (shop.tar).",
+        description="Container image to run (registry.example.org/me/shop:1.4). With a source, the build file "
+        "(Containerfile) or image archive (shop.tar) in it.",
     )
     registry: RegistryLogin = Field(
         default="",
-        description="Who logs in at the registry of the image: me@registry.example.org. The password: `secret set "
+        description="Login for the image's registry: me@registry.example.org. Set the password with `secret set "
         "REGISTRY_PASSWORD`.",
     )
     command: Command = Field(
         default="",
-        description="What is run; no shell, but words as a shell splits them. An image may have its own.",
+        description="Command to run. It is split into words, but not run by a shell. Optional with an image.",
     )
     php: SiteFolder = Field(
         default="",
-        description="Instead of a command, for a PHP site: its directory that visitors see (public; . for all). "
-        "With a package: where that has it (/usr/share/wordpress).",
+        description="Document root of a PHP site (public, or . for all); replaces command. With a package, an "
+        "absolute path (/usr/share/wordpress).",
     )
     settings: dict[SettingsFile, str] = Field(
         default_factory=dict,
-        description="Settings that a package reads from files, and your own file beside this one for each: "
+        description="Maps a package's configuration paths to your files beside the cluster file: "
         "{/etc/wordpress/config-default.php: wordpress.php}.",
     )
     port: int | None = Field(
         default=None,
         ge=1,
         le=65535,
-        description="Port it listens on; it gets it as PORT. By default 8000 for the layer app, and for others one "
-        "from 8100 to 8999 that follows from the layer's name.",
+        description="Port to listen on, passed as PORT. By default 8000 for the layer app; other layers derive one "
+        "from their name, between 8100 and 8999.",
     )
     health: UrlPath = Field(
         default=HEALTH,
@@ -136,40 +142,39 @@ class AppOptions(SiteOptions):
     )
     environment: dict[Variable, Text] = Field(
         default_factory=dict,
-        description="Further environment variables: texts, numbers as they are written, and true or false.",
+        description="Extra environment variables. Numbers and booleans are passed as written.",
     )
     secrets: tuple[Variable, ...] = Field(
         default=(),
-        description="Environment variables with a generated password each, the same on every host: for the first "
-        "login, or for what signs sessions.",
+        description="Environment variables that each get a generated secret, the same on every host, such as an "
+        "initial password or a session key.",
     )
-    workers: dict[WorkerName, Worker] = Field(default_factory=dict, description="Programs beside the web server.")
-    schedule: dict[WorkerName, Job] = Field(default_factory=dict, description="Programs that run at certain times.")
+    workers: dict[WorkerName, Worker] = Field(default_factory=dict, description="Background workers.")
+    schedule: dict[WorkerName, Job] = Field(default_factory=dict, description="Scheduled jobs.")
     packages: tuple[PackageName, ...] = Field(default=(), description="Further Debian packages it needs.")
     install: bool = Field(
         default=True,
-        description="Whether it gets what requirements.txt, pyproject.toml, package.json or composer.json name.",
+        description="Install the dependencies in requirements.txt, pyproject.toml, package.json or composer.json.",
     )
     build: tuple[ShellCommand, ...] = Field(
-        default=(), description="Commands that a shell runs there once for each release, before it is live."
+        default=(), description="Shell commands that build each release before it goes live."
     )
     before_release: ShellCommand = Field(
         default="",
-        description="Command that a shell runs once for each release, with its files, before any host changes to it: "
-        "for migrations of the database. It must be fit to run twice: it is tried again when others are in its way.",
+        description="Shell command for database migrations. It runs once per release, before any host switches to "
+        "it. It must be safe to run twice, because it is retried if a lock blocks it.",
     )
     longest_lock: Duration = Field(
         default="10s",
-        description="How long before_release may keep customers waiting for a table that it has locked. Then it is "
-        "ended, and the release before stays.",
+        description="How long before_release may block customers with a table lock. After that it is aborted, and "
+        "the old release stays.",
     )
     build_packages: tuple[PackageName, ...] = Field(
-        default=(), description="Debian packages that are needed for that only, such as build-essential."
+        default=(), description="Debian packages needed only for the build, such as build-essential."
     )
     build_secrets: tuple[Variable, ...] = Field(
         default=(),
-        description="Variables given by `secret set` that whatever installs and builds it may read, too, such as "
-        "NPM_TOKEN. It sees no others.",
+        description="Variables from `secret set` that the build may read, such as NPM_TOKEN. It sees no others.",
     )
     database: str = Field(
         default="", description="Layer of kind database that it uses; needed when the file has several."

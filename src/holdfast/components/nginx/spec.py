@@ -31,26 +31,26 @@ class NginxOptions(EntryOptions):
         default=60,
         ge=1,
         le=3600,
-        description="Longest silence of the application within a request, in seconds; of a stream: an hour.",
+        description="Seconds the application may be silent during a request. Streams get an hour.",
     )
     connections_per_client: int = Field(
         default=2000,
         ge=10,
         le=16000,
-        description="Connections, and requests under way, that one address may have at an edge host; more get a 429. "
-        "Whole offices share an address. Trusted proxies have no limit.",
+        description="Concurrent connections and requests per address at an edge host; more get a 429. A whole office "
+        "may share one address. Trusted proxies have no limit.",
     )
     requests_per_minute: dict[UrlPath, Annotated[int, Field(ge=1, le=60000)]] = Field(
         default_factory=dict,
-        description="Paths, and how often one address may ask for each (or for what is below it) in a minute: "
-        "{/login: 30}. More get a 429: for logins that somebody may try passwords at.",
+        description="Requests per minute and address, by path prefix: {/login: 30}. More get a 429. Use it to slow "
+        "down password guessing.",
     )
     hsts_days: int | None = Field(
         default=None,
         ge=0,
         le=730,
-        description="For how many days browsers refuse to come without encryption (HSTS). By default 365 with `acme` "
-        "or a certificate of your own, unless port 80 serves; else nothing is said. 0 makes them forget it.",
+        description="Days for which browsers insist on HTTPS (HSTS); 0 clears it. By default 365 with `acme` or your "
+        "own certificate, unless plain_http is serve. Otherwise no header is sent.",
     )
 
     @property

@@ -45,12 +45,12 @@ class Receiver(BaseModel):
 class MetricsOptions(MonitoringOptions):
     """Options of the layer."""
 
-    keep: Days = Field(default="30d", description="How long figures are kept.")
+    keep: Days = Field(default="30d", description="How long metrics are kept.")
     alerts: tuple[Receiver, ...] = Field(default=(), description="Who is told when something is wrong.")
     heartbeat: str = Field(
         default="",
-        description="File with an address outside that gets a request every minute, and tells you when none comes "
-        "(healthchecks.io, for instance).",
+        description="File with a URL to call every minute. Use a service that alerts you when the calls stop, such "
+        "as healthchecks.io.",
     )
 
     @property

@@ -40,8 +40,8 @@ class ValkeyOptions(Options):
     maxmemory: Memory = Field(default="256mb", description="Memory for data (256mb, 2gb).")
     eviction: Literal["allkeys-lru", "volatile-lru", "noeviction"] = Field(
         default="allkeys-lru",
-        description="What goes when it is full: the least used of all keys or of those that expire (volatile-lru), "
-        "or nothing (noeviction, for a queue): then it takes nothing new.",
+        description="What a full cache evicts: the least recently used of all keys, or of expiring keys "
+        "(volatile-lru). With noeviction, meant for queues, it refuses new data instead.",
     )
 
 

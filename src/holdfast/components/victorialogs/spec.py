@@ -25,7 +25,7 @@ class LogsOptions(Options):
     )
     room: Room = Field(
         default="10gb",
-        description="The most that they take of each server's disk (some 50 bytes a line); then the oldest day goes.",
+        description="Disk limit on each server (about 50 bytes a line). Beyond it, the oldest day is deleted.",
     )
 
     @property
