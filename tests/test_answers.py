@@ -61,8 +61,27 @@ UNDERSTOOD = {
     "staff: our dev team": "developer",
     "hosting: our own AWS account": "hyperscaler",
     "sites: 2": "standby",
+    "staff: a developer on call": "developer",
+    "staff: a team on call": "team",
+    "staff: four engineers on call": "team",
+    "software: PHP and JavaScript": "PHP",
+    "software: TypeScript": "Node.js",
+    "software: Magento, in PHP": "a PHP shop system",
+    "uploads: in S3": "0 GB",
+    "outage: no more than 5 minutes": "5 minutes",
+    "loss: never more than a few seconds": "seconds",
+    "growth: 20 %": "20 %",
+    # Against the assumed 5,000 visits a day, at 30 visits an order.
+    "peak: 3000 orders": "18 times",
+    "peak: 20k visits a day": "4 times",
 }
 ASKED_BACK = {
+    "staff: nobody on call": "who does the work",
+    "second_place: a backup data centre": "backups or standby",
+    "business: support ticket system": "choose from",
+    "loss: never mind": "choose from",
+    "peak: 500": "500 times, 500 visits",
+    "downtime: four nines": "99.9 %",
     "data_gb: 1.500": "write 1500 or 1.5",
     "data: 1,500 GB": "write 1500 or 1.5",
     "data: 600": "needs a unit",
@@ -132,6 +151,8 @@ def test_one_answer_gives_away_another() -> None:
     assert str(understood({"business": "a shop with WordPress"}).database) == "MySQL/MariaDB"
     assert str(understood({"software": "Java with Oracle"}).database) == "Oracle"
     assert str(understood({"business": "a shop for windows"}).software) == "unknown software"
+    for each in ("custom access control", "Oracle Java", "Django, by an external agency"):
+        assert str(understood({"software": each}).database) == "PostgreSQL"
 
 
 @pytest.mark.parametrize("given", [{}, {"business": 'shop: "Müller" #1', "budget": "1.500", "data": "~ 3 GB"}])

@@ -184,3 +184,9 @@ def test_on_a_terminal_it_asks_again_and_goes_back(desk: Desk) -> None:
 def test_the_end_of_input_answers_nothing(desk: Desk) -> None:
     desk.monkeypatch.setattr("sys.stdin", Keyboard("shop\n"))
     assert (desk.holdfast("init")[0], desk.files()) == (Exit.INTERRUPTED, {})
+
+
+def test_without_a_database_nobody_is_asked_for_its_size(desk: Desk) -> None:
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("site\nstatic\nnone\n\n\n\n"))
+    said = desk.holdfast("init")[2]
+    assert ("How large is the database" in said, "uploaded files" in said) == (False, True)

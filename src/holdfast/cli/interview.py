@@ -5,7 +5,7 @@ from textwrap import fill
 
 from holdfast.cli.terminal import complain, say, talk
 from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.questions import QUESTIONS, checked, in_words, understood
+from holdfast.design.planning.questions import QUESTIONS, checked, in_words, matters, understood
 from holdfast.model.errors import StoppedError
 from holdfast.model.words import WordError
 
@@ -18,9 +18,9 @@ def interview(given: dict[str, str]) -> Answers:
 
     Raises StoppedError at Ctrl-C and Ctrl-D.
     """
-    keys, index = [key for key, each in QUESTIONS.items() if each.asked], 0
+    index = 0
     say(_HOW)
-    while index < len(keys):
+    while index < len(keys := _to_ask(understood(given))):
         key = keys[index]
         say(f"\n{index + 1}/{len(keys)} {QUESTIONS[key].text}")
         say(fill(f"For example: {QUESTIONS[key].examples}", talk.width, initial_indent="  ", subsequent_indent="  "))
@@ -41,6 +41,10 @@ def interview(given: dict[str, str]) -> Answers:
                 index += 1
     say("")
     return understood(given)
+
+
+def _to_ask(answers: Answers) -> list[str]:
+    return [key for key, each in QUESTIONS.items() if each.asked and matters(answers, key)]
 
 
 def _typed(prompt: str) -> str:

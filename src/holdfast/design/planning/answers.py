@@ -141,3 +141,8 @@ class Answers:
     def has_uploads(self) -> bool:
         """Whether the application keeps files outside its database."""
         return self.uploads_gb + self.uploads_growth_gb > 0
+
+    @property
+    def has_data(self) -> bool:
+        """Whether the servers keep anything that could be lost."""
+        return self.database.in_cluster or self.has_uploads

@@ -1,7 +1,9 @@
 """The answers and prices that are kept beside a cluster file."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 
 from holdfast.design.errors import SpecError
 from holdfast.design.load import STDIN, cluster_text
@@ -10,6 +12,8 @@ from holdfast.design.planning.prices import Prices, read_prices
 from holdfast.design.planning.questions import read_answers
 from holdfast.model.errors import UsageError
 
+T = TypeVar("T")
+
 ANSWERS_FILE, PRICES_FILE = "answers.yaml", "prices.yaml"
 
 
@@ -17,7 +21,7 @@ def load_answers(file: Path, named: Path | None = None) -> Answers | None:
     """Return the answers in ``named``, else those beside a cluster file, else None. Raises KnownError."""
     path = named or file.parent / ANSWERS_FILE
     if path == STDIN or path.exists():
-        return read_answers(_text(path), str(path))
+        return _read(path, read_answers)
     if named:
         raise UsageError(f"{named}: no such file")
     return None
@@ -26,12 +30,14 @@ def load_answers(file: Path, named: Path | None = None) -> Answers | None:
 def load_prices(file: Path) -> Prices:
     """Return the prices beside a cluster file, else the usual ones. Raises SpecError."""
     path = file.parent / PRICES_FILE
-    return read_prices(_text(path), str(path)) if path.exists() else read_prices()
+    return _read(path, read_prices) if path.exists() else read_prices()
 
 
-def _text(path: Path) -> str:
+def _read(path: Path, reader: Callable[[str, str], T]) -> T:
     try:
-        return cluster_text(path)
+        return reader(cluster_text(path), str(path))
     except SpecError as error:
-        problems = (replace(it, message=it.message.replace("cluster file", "text file")) for it in error.problems)
+        problems = (
+            replace(it, message=it.message.replace("cluster file", "file of this kind")) for it in error.problems
+        )
         raise SpecError(problems) from None

@@ -14,7 +14,7 @@ from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlac
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, USUAL_RTO_S, Servers, first_file, lab_servers
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Proposal
-from holdfast.design.planning.questions import QUESTIONS, in_words, understood
+from holdfast.design.planning.questions import QUESTIONS, in_words, matters, understood
 from holdfast.design.planning.size import load_of, processors
 from holdfast.design.planning.software import WINDOWS
 from holdfast.model.spec import Spec
@@ -106,7 +106,8 @@ def _proposal(
 ) -> Proposal:
     by_name = {each.name: each for each in (*without_holdfast(answers, prices), *others, chosen) if each}
     alternatives = tuple(sorted(by_name.values(), key=lambda each: each.monthly))
-    assumed = tuple((key, in_words(answers, key)) for key in QUESTIONS if key not in (*answers.given, "servers"))
+    unanswered = (key for key in QUESTIONS if key not in (*answers.given, "servers"))
+    assumed = tuple((key, in_words(answers, key)) for key in unanswered if matters(answers, key))
     found = Proposal(answers, prices, load_of(answers), chosen, alternatives, (), (), assumed)
     if answers.software is WINDOWS:
         return replace(found, cluster=None, alternatives=(), refusals=tuple(verdict.unsupported(answers)))

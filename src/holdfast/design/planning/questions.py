@@ -13,7 +13,8 @@ from typing import Any
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.planning import readers, software
-from holdfast.design.planning.answers import Answers, Business, Counted
+from holdfast.design.planning.answers import Answers, Business, Counted, Traffic
+from holdfast.design.planning.size import busy_per_s
 from holdfast.design.planning.units import NUMBER, amount, per, plain
 from holdfast.model.words import WordError, shown
 
@@ -65,15 +66,19 @@ _QUESTIONS = (
         readers.traffic,
         "5,000 visits a day",
     ),
-    Question("peak", "How much busier is your busiest day?", "10 times, 50 % more, the same", readers.peak),
+    Question(
+        "peak", "How busy is your busiest day?", "10 times as much, 50 % more, the same, 3,000 orders", readers.peak
+    ),
     Question("growth", "How much will traffic grow in a year?", "20 %, 10 times, none", readers.growth, "20 %"),
     Question("data", "How large is the database, without uploads?", "500 MB, 1 TB", readers.data_gb, unit="_gb"),
-    Question("data_growth", "How fast does it grow?", "5 GB a year, 1 GB a month", readers.yearly_gb, unit="_gb"),
+    Question(
+        "data_growth", "How fast does the database grow?", "5 GB a year, 1 GB a month", readers.yearly_gb, unit="_gb"
+    ),
     Question(
         "uploads",
         "How much room do uploaded files take, such as photographs and documents?",
         "15 GB, none (also if they are in object storage)",
-        readers.data_gb,
+        readers.uploads_gb,
         "5 GB",
         "_gb",
     ),
@@ -97,7 +102,7 @@ _QUESTIONS = (
     Question(
         "loss",
         "When a server dies, how much saved data may be lost?",
-        "seconds (the last few), none, never (stop saving whenever there is no second copy)",
+        "a few seconds, none, never (like none, but saving stops while there is no second copy)",
         readers.loss,
         "none",
     ),
@@ -178,6 +183,9 @@ def understood(given: Mapping[str, str]) -> Answers:
         found[key + question.unit] = question.read(plain(text)) if text else _assumed(key, found, given)
         if key == "software" and (found["business"], found[key]) == (Business.SHOP, software.WORDPRESS):
             found[key] = software.WOOCOMMERCE
+        if key == "peak" and isinstance(found[key], Traffic):
+            busiest, usual = (busy_per_s(found[each], found["business"]) for each in ("peak", "traffic"))
+            found[key] = max(1.0, round(busiest / usual, 1))
     return Answers(**found, given=MappingProxyType({key: given[key] for key in QUESTIONS if given.get(key)}))
 
 
@@ -187,7 +195,7 @@ def _assumed(key: str, earlier: Mapping[str, Any], given: Mapping[str, str]) -> 
         "software": lambda: _product(given.get("business", "")),
         "database": lambda: _mentioned(readers.database, given.get("software", "")) or earlier["software"].database,
         "peak": lambda: 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0,
-        "data": lambda: 0.0 if earlier["database"] is software.NO_DATABASE else 5.0,
+        "data": lambda: 5.0 if earlier["database"].in_cluster else 0.0,
         "data_growth": lambda: earlier["data_gb"] * earlier["growth"] / 4,
         "uploads_growth": lambda: earlier["uploads_gb"] * earlier["growth"] / 4,
         "page_ms": lambda: earlier["software"].page_ms * (API_SHARE if _is_api(earlier) else 1),
@@ -208,9 +216,16 @@ def _product(business: str) -> software.Software:
 def _mentioned(read: Callable[[str], Any], text: str) -> Any:
     """Return what the answer to another question gave away: "Java with Oracle"."""
     try:
-        return read(re.sub(r"\b(an)?other\b", "", plain(text)))
+        return read(re.sub(r"\b((an)?other|access|external|oracle(?= (java|jdk|linux)))\b", "", plain(text)))
     except WordError:
         return None
+
+
+def matters(answers: Answers, key: str) -> bool:
+    """Tell whether a question still makes a difference, after the answers before it."""
+    if key in ("data", "data_growth"):
+        return answers.database.in_cluster
+    return key != "loss" or answers.has_data
 
 
 def in_words(answers: Answers, key: str) -> str:
@@ -222,6 +237,8 @@ def in_words(answers: Answers, key: str) -> str:
         return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}"
     if question.unit == "_s":
         return question.usual if isinf(value) else amount(value) + yearly
+    if key == "growth" and value < 2:
+        return f"{round((value - 1) * 100, 1):g} %"
     form = {"peak": "{:.4g} times", "growth": "{:.4g} times", "page_ms": "{:g} ms", "budget": "{} a month"}
     if isinstance(value, float):
         value = round(value, 2)

@@ -21,11 +21,13 @@ from holdfast.design.planning.units import (
 from holdfast.model.words import WordError, shown
 
 MOST_SERVERS = 30
+# A larger bare number is more likely a count of orders than a multiple.
+LIKELY_PEAK = 50
 _COUNTED = {
     Counted.VISITS: "visits?|(?:unique |active )?(?:visitors?|users)|customers|employees|sessions|people|logins",
     Counted.ORDERS: "orders?|bookings?|sales",
     Counted.PAGES: "pages?|(?:page ?)?views",
-    Counted.REQUESTS: "requests?|reqs?|(?:api )?calls",
+    Counted.REQUESTS: "requests?|reqs?|hits|(?:api )?calls",
 }
 _CURRENCIES = {"€": "EUR", "euro": "EUR", "euros": "EUR", "$": "USD", "dollars": "USD", "£": "GBP", "pounds": "GBP"}
 _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
@@ -34,8 +36,8 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 def business(text: str) -> Business:
     """Read what the application is for."""
     words = {
-        Business.SHOP: "(web|online)?shop|store|e-?commerce|tickets?|ticketing|bookings?",
-        Business.RECORDS: "records?|clinics?|hospitals?|patients?|documents?|crm|erp|accounting",
+        Business.SHOP: "(web|online)?shop|store|e-?commerce|ticket sales|bookings?",
+        Business.RECORDS: "records?|clinics?|hospitals?|patients?|documents?|crm|erp|accounting|help ?desk",
         Business.ASSOCIATION: "association|club|charity",
         Business.SERVICE: "service|api|saas|app|platform|portal|game|school|tool",
         Business.SITE: "(web)?site|blog|news(paper)?|magazine|intranet|wiki|forum|homepage",
@@ -46,7 +48,9 @@ def business(text: str) -> Business:
 def software(text: str) -> known.Software:
     """Read what the application is built with."""
     general = (known.WORDPRESS, known.PHP, known.CONTAINER, known.PACKAGE, known.BOUGHT, known.OTHER)
-    return choice(text, {each: each.words for each in known.SOFTWARE}, general)
+    # Nearly every site has JavaScript in the browser, so it says what the server runs only if it stands alone.
+    server = re.sub("(java|type)script", "", text).strip(" /,") or "node"
+    return choice(server, {each: each.words for each in known.SOFTWARE}, general)
 
 
 def database(text: str) -> known.Database:
@@ -64,12 +68,16 @@ def traffic(text: str) -> Traffic:
             return Traffic(_within(number(found[1], whole=True), 0.1, 1e12), counted, period_s)
     if re.fullmatch(NUMBER, what):
         period = text.removeprefix(what) or " a day"
-        raise WordError(f"{what} of what?", f"write {what} visits{period}, or orders, pages or requests")
+        raise WordError(f"{what} needs a unit", f"write {what} visits{period}, or orders, pages or requests")
     raise unclear(text, "40,000 visits a month, 200 orders a day or 500 requests a second")
 
 
-def peak(text: str) -> float:
-    """Read a multiple of the usual traffic."""
+def peak(text: str) -> float | Traffic:
+    """Read the busiest day: as a multiple of the usual traffic, or its own traffic."""
+    if re.search(rf"(?:{'|'.join(_COUNTED.values())}|rps)\b", text):
+        return traffic(text if per(text)[1] or text.endswith("rps") else f"{text} a day")
+    if re.fullmatch(NUMBER, text) and number(text, whole=True) > LIKELY_PEAK:
+        raise WordError(f"{text} needs a unit", f"write {text} times, {text} visits or {text} orders")
     return _within(factor(text), 1, 1000, " times")
 
 
@@ -87,6 +95,11 @@ def growth(text: str) -> float:
 def data_gb(text: str) -> float:
     """Read an amount of data."""
     return _within(size_gb(text), 0, 1e7, " GB")
+
+
+def uploads_gb(text: str) -> float:
+    """Read the size of the uploads. Those in object storage take no room in the cluster."""
+    return 0.0 if re.fullmatch("(none, )?(they are )?([io]n )?(s3|object storage)", text) else data_gb(text)
 
 
 def yearly_gb(text: str) -> float:
@@ -110,16 +123,17 @@ def downtime_s(text: str) -> float:
         raise WordError("'none' can be read in two ways", "write no goal or 100 %")
     if found := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", text):
         return round((1 - _within(float(found[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
-    if re.fullmatch(NUMBER, text) and text[-1].isdigit():
-        raise unclear(text, "99.9 % or 4 hours a year")
     what, period_s = (text, 0.0) if re.fullmatch(r"half an? \w+", text) else per(text)
-    return time_s(what) * (YEAR_S / (period_s or YEAR_S))
+    try:
+        return time_s(what) * (YEAR_S / (period_s or YEAR_S))
+    except WordError:
+        raise unclear(text, "99.9 %, 4 hours a year or no goal") from None
 
 
 def loss(text: str) -> Loss:
     """Read what may be lost. Whoever can spare minutes or hours can spare seconds."""
     words = {
-        Loss.NEVER: r"never|(no|nothing)\b.* ever",
+        Loss.NEVER: r"never(?! mind)|(no|nothing)\b.* ever",
         Loss.NONE: r"^no$|none|nothing|(zero|^0(?![.,0-9]))( ?\w+)?|no (data|orders?|records?|loss)",
         Loss.SECONDS: "seconds?|minutes?|hours?|days?|[1-9][0-9]* ?(s|m|min|h|d)",
     }
@@ -128,13 +142,18 @@ def loss(text: str) -> Loss:
 
 def staff(text: str) -> Staff:
     """Read who looks after the servers."""
+    if re.search("on.?call|24/7", text) and re.search(r"\b(nobody|no.?one|none)\b", text):
+        raise WordError(f"{shown(text)} does not say who does the work", "write a developer, an agency or nobody")
     words = {
-        Staff.TEAM: "^(a )?team$|(it|ops|operations|sre) (team|department)|on.?call|24/7",
+        # One person on call is no team: nobody is within reach all year.
+        Staff.TEAM: "^(a |our )?team$|(it|ops|operations|sre) (team|department)|24/7"
+        "|(^|(team|admins|administrators|developers|engineers) )on.?call",
         Staff.NOBODY: "nobody|no.?one|none|no (admin(istrator)?|it|staff)",
         Staff.ADMINISTRATOR: "(sys)?admin(istrator)?s?|agency|contractor|freelancer|devops",
         Staff.DEVELOPER: "developers?|development|devs?|programmers?|engineers?",
     }
-    return choice(text, words, (Staff.ADMINISTRATOR, Staff.DEVELOPER) if "no" not in text else (Staff.NOBODY,))
+    denied = re.search(r"\bno(body|ne|one)?\b", text)
+    return choice(text, words, (Staff.ADMINISTRATOR, Staff.DEVELOPER) if not denied else (Staff.NOBODY,))
 
 
 def hosting(text: str) -> Hosting:
@@ -149,6 +168,8 @@ def hosting(text: str) -> Hosting:
 
 def second_place(text: str) -> SecondPlace:
     """Read what a second place is for."""
+    if re.fullmatch("(an? |our )?backup (site|servers?|location|data ?cent(re|er))", text):
+        raise WordError(f"{shown(text)} may mean backups or standby", "name one of them")
     words = {
         SecondPlace.STANDBY: "stand.?by|takes? over|failover|^(2|two)( (places|sites|data ?cent(re|er)s))?$",
         SecondPlace.BACKUPS: "backups?|s3|sftp",

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from math import ceil, inf, prod
 
-from holdfast.design.planning.answers import Answers, Business, Counted
+from holdfast.design.planning.answers import Answers, Business, Counted, Traffic
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
 from holdfast.design.planning.units import DAY_S, HOUR_S, rounded
@@ -39,10 +39,10 @@ LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 def load_of(answers: Answers) -> Load:
     """Return the load to plan for."""
     traffic = answers.traffic
-    counting, timing = tuple(_to_requests(answers)), tuple(_to_busy_minutes(traffic.period_s))
+    counting, timing = tuple(_to_requests(traffic, answers.business)), tuple(_to_busy_minutes(traffic.period_s))
     ahead = ((answers.peak, "on the busiest day"), (answers.growth, "in a year"))
     average_per_s = traffic.count / traffic.period_s * prod(each for each, _ in counting)
-    today_per_s = average_per_s * prod(each for each, _ in timing) * answers.peak
+    today_per_s = busy_per_s(traffic, answers.business) * answers.peak
     per_day = average_per_s * (DAY_S if traffic.period_s >= DAY_S else HOUR_S / BUSY_HOUR) * answers.growth
     steps = ((f"× {round(each, 2):g}", why) for each, why in (*counting, *timing, *ahead))
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
@@ -57,11 +57,17 @@ def load_of(answers: Answers) -> Load:
     )
 
 
-def _to_requests(answers: Answers) -> Iterator[tuple[float, str]]:
-    if answers.traffic.counted is Counted.ORDERS:
+def busy_per_s(traffic: Traffic, business: Business) -> float:
+    """Return the requests a second in the busiest minutes of a day with this traffic."""
+    factors = (*_to_requests(traffic, business), *_to_busy_minutes(traffic.period_s))
+    return traffic.count / traffic.period_s * prod(each for each, _ in factors)
+
+
+def _to_requests(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
+    if traffic.counted is Counted.ORDERS:
         yield VISITS_PER_ORDER, "visits per order"
-    if answers.traffic.counted in (Counted.ORDERS, Counted.VISITS):
-        yield REQUESTS_PER_VISIT[answers.business], "requests per visit"
+    if traffic.counted in (Counted.ORDERS, Counted.VISITS):
+        yield REQUESTS_PER_VISIT[business], "requests per visit"
 
 
 def _to_busy_minutes(period_s: float) -> Iterator[tuple[float, str]]:

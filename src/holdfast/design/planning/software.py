@@ -87,7 +87,7 @@ WOOCOMMERCE = Software("WooCommerce", "woo ?commerce", 300, MYSQL, folder="wordp
 WORDPRESS = Software("WordPress", "word ?press", 150, MYSQL, folder="wordpress")
 PHP = Software(
     "PHP",
-    "php|laravel|symfony|drupal|joomla|typo3|magento|shopware|prestashop|moodle|nextcloud",
+    "php|laravel|symfony|drupal|joomla|typo3|moodle|nextcloud",
     100,
     MYSQL,
     folder="site",
@@ -120,7 +120,7 @@ SOFTWARE = (
     Software("Rails", "rails|ruby", 80, DEFAULT_DATABASE, CONTAINER.start, 0.75, tried=False),
     Software(
         "Node.js",
-        r"(node|next)(\.?js)?|express|typescript|javascript",
+        r"(node|next)(\.?js)?|express",
         20,
         DEFAULT_DATABASE,
         "source: app, command: node server.js",
@@ -128,6 +128,7 @@ SOFTWARE = (
     Software("Java", "java|spring|tomcat|kotlin", 30, DEFAULT_DATABASE, CONTAINER.start, 1.0, tried=False),
     WINDOWS,
     Software(".NET Core", r"(asp\.|\.|dot)net ?(core|[5-9]|10)", 20, DEFAULT_DATABASE, CONTAINER.start, tried=False),
+    Software("a PHP shop system", "php shop system|magento|shopware|prestashop", 300, MYSQL, folder="site"),
     PHP,
     CONTAINER,
     PACKAGE,

@@ -31,12 +31,15 @@ _TIMES = {
 }
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
 _SPELLED = {"half an?": 0.5, "an?|one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "ten": 10}
-_HEDGE = r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|at most|up to|under|less than|max\.?) |[~<] ?)+"
+_HEDGE = (
+    r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|at most|up to|under|less than|(?:not?|never) more than"
+    r"|max\.?) |[~<] ?)+| (?:at most|or so)$"
+)
 _NEGATION = r"\b(?:no|not|never|without|except|\w+n't)\b"
 
 
 def plain(text: str) -> str:
-    """Return a text in small letters, with single spaces, and without "about" and the like at its start."""
+    """Return a text in small letters, with single spaces, and without "about" and the like."""
     return re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
 
 
