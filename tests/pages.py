@@ -18,8 +18,9 @@ from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
 from holdfast.components import registry
 from holdfast.design.design import Design, foresee, make_design
 from holdfast.design.planning import questions
+from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
-from holdfast.design.planning.propose import assess, propose, spec_of
+from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.questions import read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words

@@ -1,6 +1,7 @@
 """From answers to servers: figures that can be checked by hand, and customers who get a plan or a refusal."""
 
 import io
+from math import prod
 from pathlib import Path
 
 import pytest
@@ -9,8 +10,9 @@ from clikit import Desk
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
+from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
-from holdfast.design.planning.propose import assess, propose, spec_of
+from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.questions import understood
 from holdfast.design.planning.size import load_of, sizes_of
 from holdfast.design.planning.software import SOFTWARE, WINDOWS
@@ -26,7 +28,6 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "startup": (Exit.OK, "7,500 requests a second", "3 database servers", "For today's, a cluster of 3"),
     "newspaper": (Exit.OK, "page cache", "no longer in the browser"),
     "school": (Exit.OK, "You may not need Holdfast: server + warm spare"),
-    "wholesaler": (Exit.UNFIT, "you want a standby site", "`second_place: backups`"),
     "club": (Exit.UNFIT, "your budget is 30 EUR", "Closest to your goals: managed hosting"),
 }
 
@@ -49,6 +50,29 @@ def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
     # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
     found = load_of(understood({"traffic": "1000 orders a day", "growth": "twice"}))
     assert (found.today_per_s, found.planned_per_s) == pytest.approx((48, 96))
+
+
+@pytest.mark.parametrize("traffic", ["900 visits a month", "900 orders an hour", "900 rps"])
+def test_the_printed_factors_give_the_load(traffic: str) -> None:
+    found = load_of(understood({"traffic": traffic}))
+    steps = (float(each[2:].replace(",", "")) ** {"×": 1, "÷": -1}[each[0]] for each, _ in found.factors[1:])
+    assert 900 * prod(steps) == pytest.approx(found.planned_per_s)
+
+
+@pytest.mark.slow
+def test_an_assumed_goal_does_not_sell_a_cluster(desk: Desk) -> None:
+    assert "You may not need Holdfast: managed hosting" in play(desk, "bakery", "-a", "staff=agency")[1]
+    assert "You may not need" not in desk.holdfast("init", "-a", "loss=none")[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("hosting", "outage_s"), [("rented", 15), ("own", 8)])
+def test_the_written_file_is_judged_as_it_was_proposed(hosting: str, outage_s: float) -> None:
+    answers = understood({"software": "wordpress", "hosting": hosting})
+    found, text = propose(answers, PRICES, "blog")
+    assert assess(answers, PRICES, make_design(spec_of(text))) == found
+    assert found.cluster
+    assert found.cluster.outage_s == outage_s
 
 
 def test_more_servers_do_not_relieve_the_leader() -> None:
@@ -82,10 +106,12 @@ def test_a_customer_gets_a_sound_file_or_a_refusal(desk: Desk, customer: str) ->
 
 
 @pytest.mark.slow
-def test_two_places_are_offered_if_every_layer_can_follow(desk: Desk) -> None:
-    assert play(desk, "payroll", "-a", "second_place=backups", "-a", "downtime=no goal")[0] == Exit.OK
+@pytest.mark.parametrize("customer", ["payroll", "wholesaler"])
+def test_two_places_are_offered_if_every_layer_can_follow(desk: Desk, customer: str) -> None:
+    assert play(desk, customer, "-a", "second_place=backups", "-a", "downtime=no goal")[0] == Exit.OK
     can = all(registry()[each.engine].two_sites for each in load(FILE).layers.values())
-    assert play(desk, "payroll")[0] == (Exit.OK if can else Exit.UNFIT)
+    code, printed, _ = play(desk, customer)
+    assert (code, "you want a standby site" in printed) == ((Exit.OK, False) if can else (Exit.UNFIT, True))
     assert bool(load(FILE).sites) == can
     assert desk.holdfast("check")[0] == Exit.OK
 
@@ -125,6 +151,9 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
     ("words", "reason"),
     [
         ("-a outage=1s", "your limit is 1 s"),
+        ("-a outage=10s", "delay of a provider's load balancer"),
+        ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
+        ("-a uploads=9TB", "Keep the uploads in object storage"),
         ("-a software=IIS", "needs Windows"),
         ("-a software=WordPress -a database=postgres", "`database: mysql`"),
         ("-a visits=900000000", "no server in the price table"),

@@ -9,8 +9,9 @@ from holdfast.design.planning.alternatives import PLACE_S
 from holdfast.design.planning.answers import Money
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.units import amount, rounded
-from holdfast.design.planning.verdict import closest
+from holdfast.design.planning.verdict import closest, guessed
 from holdfast.views.page import BLANK, Line, Page, columns, say
+from holdfast.views.words import joined
 
 
 def proposal_lines(found: Proposal) -> Page:
@@ -62,6 +63,10 @@ def _recommendation(found: Proposal, cluster: Alternative) -> Iterator[Line]:
     yield say((f"A {cluster.name} meets your goals, for about {price} a month", "bold"))
     yield from (say(str(each), indent=2, hang=2) for each in cluster.sizes)
     yield say("Costs: " + ", ".join(f"{item} {cost:,}" for item, cost in cluster.costs), indent=2, hang=2)
+    total, hour = (Money(it, found.prices.currency) for it in (cluster.with_work(found.prices), found.prices.hour))
+    yield say(f"With {cluster.hours} hours of work at {hour}, it comes to {total}.", indent=2, hang=2)
+    if guesses := guessed(found.answers):
+        yield say(f"This is provisional: Holdfast had to guess {joined(guesses)}.", indent=2, hang=2)
     yield BLANK
     yield say(("Before you decide", "bold"))
     yield from (say(f"- {each}", indent=2, hang=2) for each in found.advice)

@@ -5,15 +5,17 @@ A cluster's outages come from the failure model. Those of the other ways are rul
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import cache
 from itertools import combinations
 from math import ceil, isinf
 
-from holdfast.design.design import Design
+from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
 from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace, Staff
-from holdfast.design.planning.first_file import FOR_TWO
+from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Kind, Size
+from holdfast.design.planning.questions import understood
 from holdfast.design.planning.size import Duties, backups_gb, load_of, processors, sizes_of
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount
 from holdfast.model.spec import Durability, Spec
@@ -26,7 +28,7 @@ UPDATES, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
 # Once a year the place loses power or network, for a little less than a promise of 99.95 % allows. A hyperscaler
 # promises 99.99 % for servers in several zones.
 PLACE_S = {Hosting.OWN: 4 * HOUR_S, Hosting.RENTED: 4 * HOUR_S, Hosting.HYPERSCALER: 45 * MINUTE_S}
-# Until a person has seen the alert, decided, and switched over.
+# Until a person has seen the alert, decided, switched over, and led visitors there.
 BY_HAND_S = {Staff.TEAM: 20 * MINUTE_S, Staff.ADMINISTRATOR: HOUR_S, Staff.DEVELOPER: 2 * HOUR_S, Staff.NOBODY: DAY_S}
 HOSTER_S, MANAGED_S = 2 * HOUR_S, 2 * MINUTE_S
 # Application servers are kept this small, so that a dead one takes little away.
@@ -39,6 +41,9 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     design = design.at(main.site.name) if main.site else design
     names = [host.name for host in main.hosts]
     outage_s = max(_outage_s(design, each) for each in names)
+    if answers.hosting is not Hosting.OWN and main.entry.vip == LAB_VIP:
+        # The lab's floating address only stands in for the provider's load balancer.
+        outage_s = max(outage_s, balancer_s())
     dead, survives = (0, "The death of some servers only.") if isinf(outage_s) else _tolerance(design, main)
     sizes = sizes_of(answers, prices, _duties(main), dead)
     standby = sizes_of(answers, prices, _duties(second[0]), 0) if second else ()
@@ -49,14 +54,15 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     if second:
         place_s, name = min(place_s, BY_HAND_S[answers.staff]), f"{name} + second site"
         survives += (
-            f" Also the loss of the main place: a person switches over, in about {amount(BY_HAND_S[answers.staff])},"
-            " and the last seconds of data may be lost."
+            f" Also the loss of the main place: a person switches over, in about {amount(BY_HAND_S[answers.staff])}."
+            + " The latest changes may then be lost." * answers.has_data
         )
+    balancers = 0 if answers.hosting is Hosting.OWN else 1 + sum(len(each.hosts) > 1 for each in second)
     found = Alternative(
         Kind.TWO_SITES if second else Kind.CLUSTER,
         name,
         sizes,
-        _costs(answers, prices, sizes, balancer=answers.hosting is not Hosting.OWN),
+        _costs(answers, prices, sizes, balancers),
         outage_s,
         DEATHS * min(outage_s, DAY_S) + UPDATES * SWITCHOVER_S + place_s,
         main.promises.durability is Durability.PERFORMANCE or len(main.hosts_of("database")) == 1,
@@ -65,6 +71,13 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
         3 + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second),
     )
     return _judged(found, answers, prices)
+
+
+@cache
+def balancer_s() -> float:
+    """Return the outage that a load balancer alone causes when a server dies, by the failure model."""
+    servers, bare = replace(lab_servers(FEWEST), vip=""), understood({"database": "none", "uploads": "none"})
+    return _outage_s(make_design(spec_of(first_file("plan", servers, bare))), next(iter(servers.hosts)))
 
 
 def _outage_s(design: Design, *hosts: str) -> float:
@@ -76,8 +89,8 @@ def _tolerance(design: Design, main: Spec) -> tuple[int, str]:
     if len(main.hosts_of("database")) < FOR_TWO:
         return 1, "The death of any one server, with automatic failover."
     pairs = [not isinf(_outage_s(design, one.name, other.name)) for one, other in combinations(main.hosts, 2)]
-    two = "any two at once" if all(pairs) else f"{sum(pairs)} of the {len(pairs)} possible pairs"
-    return 1 + any(pairs), f"The death of any one server and of {two}, with automatic failover."
+    two = "any two at once" if all(pairs) else f"two at once in {sum(pairs)} of {len(pairs)} cases"
+    return 1 + any(pairs), f"The death of any one server, and of {two}, with automatic failover."
 
 
 def _duties(spec: Spec) -> list[Duties]:
@@ -111,7 +124,8 @@ def _hosted(answers: Answers, prices: Prices) -> Alternative:
         HOSTER_S,
         DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED],
         True,
-        "A dead server, once the provider has repaired it. Changes since the last backup may be lost.",
+        "A dead server, once the provider has repaired it."
+        + " Changes since the last backup may be lost." * answers.has_data,
         "A hosting company runs the server and its backups. You keep the application up to date.",
         1,
     )
@@ -130,7 +144,8 @@ def _spare(answers: Answers, prices: Prices) -> Alternative:
         by_hand_s,
         DEATHS * by_hand_s + UPDATES * REBOOT_S + (min(place_s, by_hand_s) if apart else place_s),
         True,
-        f"A dead server{' or a lost place' * apart}, once a person has switched over. The last seconds may be lost.",
+        f"A dead server{' or a lost place' * apart}, once a person has switched over."
+        + " The latest changes may be lost." * answers.has_data,
         "Somebody sets up replication and backups, installs updates, and switches over, also at night.",
         4,
     )
@@ -146,7 +161,7 @@ def _managed(answers: Answers, prices: Prices) -> Alternative:
         Kind.MANAGED,
         "managed platform" + " + database" * answers.database.in_cluster,
         sizes,
-        _costs(replace(answers, hosting=hosting), prices, sizes, balancer=True, managed=True),
+        _costs(replace(answers, hosting=hosting), prices, sizes, balancers=1, managed=True),
         MANAGED_S,
         DEATHS * MANAGED_S + UPDATES * MINUTE_S + PLACE_S[hosting],
         False,
@@ -162,7 +177,7 @@ def app_servers(answers: Answers) -> int:
 
 
 def _costs(
-    answers: Answers, prices: Prices, sizes: Sequence[Size], balancer: bool = False, managed: bool = False
+    answers: Answers, prices: Prices, sizes: Sequence[Size], balancers: int = 0, managed: bool = False
 ) -> tuple[tuple[str, int], ...]:
     level = {Hosting.OWN: prices.own, Hosting.RENTED: 1, Hosting.HYPERSCALER: prices.hyperscaler}[answers.hosting]
     care = prices.managed if managed else 1
@@ -170,7 +185,7 @@ def _costs(
     items = {
         "servers": care * sum(each.count * each.server.price for each in sizes),
         "disks": care * sum(each.count * each.disk_gb for each in sizes) * prices.disk_gb,
-        "load balancer": balancer * prices.balancer,
+        "load balancer": balancers * prices.balancer,
         "backups in another place": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
@@ -185,16 +200,17 @@ def _misses(each: Alternative, answers: Answers, prices: Prices) -> Iterator[tup
         yield "staff", "it needs somebody to look after it, and you have nobody"
     if each.outage_s > answers.outage_s:
         lasts = "until it is back" if isinf(each.outage_s) else f"for up to {amount(each.outage_s)}"
-        yield "outage", f"a dead server interrupts it {lasts}, and your limit is {amount(answers.outage_s)}"
+        whose = "your" if "outage" in answers.given else "the assumed"
+        yield "outage", f"a dead server interrupts it {lasts}, and {whose} limit is {amount(answers.outage_s)}"
     if each.downtime_s > answers.downtime_s:
         limit = amount(answers.downtime_s)
         yield "downtime", f"it would be down for about {amount(each.downtime_s)} a year, and your limit is {limit}"
-    if each.loses_data and answers.loss is not Loss.SECONDS:
+    if each.loses_data and answers.has_data and answers.loss is not Loss.SECONDS:
         yield "loss", "a dead server may take the latest changes with it"
     if answers.second_place is SecondPlace.STANDBY and each.kind not in (Kind.TWO_SITES, Kind.SPARE):
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and each.kind in (Kind.HOSTED, Kind.MANAGED):
         yield "hosting", "it does not run on your own servers"
-    if (budget := answers.budget) and budget.currency in ("", prices.currency) and each.monthly > budget.amount:
-        price, most = Money(each.monthly, prices.currency), Money(budget.amount, prices.currency)
+    if (budget := answers.budget) and each.monthly > prices.converted(budget).amount:
+        price, most = Money(each.monthly, prices.currency), prices.in_words(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {most}"

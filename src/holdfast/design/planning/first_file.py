@@ -7,11 +7,12 @@ from ipaddress import IPv4Address, IPv4Network
 from math import ceil
 from string import ascii_lowercase
 
+from holdfast.design.parse import parse
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.size import hot_gb, load_of
 from holdfast.design.planning.software import DEFAULT_DATABASE, UNKNOWN
 from holdfast.design.planning.units import DAY_S
-from holdfast.model.spec import Durability
+from holdfast.model.spec import Durability, Spec
 from holdfast.model.templates import render
 
 # Three servers are the fewest of which one may die, five of which two may.
@@ -19,6 +20,7 @@ FEWEST, FOR_TWO = 3, 5
 # What every engine can promise as it comes.
 USUAL_RTO_S = 30.0
 _LAB, _LAB_STANDBY = "10.77.0", "10.78.0"
+LAB_VIP = f"{_LAB}.100"
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
@@ -48,7 +50,7 @@ def lab_servers(count: int, standby: int = 0) -> Servers:
     names = ascii_lowercase if count <= len(ascii_lowercase) else [f"s{number + 1:02}" for number in range(count)]
     return Servers(
         {names[number]: f"{_LAB}.{11 + number}" for number in range(count)},
-        f"{_LAB}.100",
+        LAB_VIP,
         {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)},
     )
 
@@ -100,6 +102,11 @@ def _layers(answers: Answers, names: list[str], databases: list[str], apps: list
         "uploads": _mapping("kind: files", _on(apps[:FEWEST], names)) if answers.has_uploads else "",
         "logs": _mapping(f"keep: {ceil(answers.logs_s / DAY_S)}d", f"room: {min(load.logs_gb, 999_999)}gb"),
     }
+
+
+def spec_of(text: str) -> Spec:
+    """Return the spec of a first file, whose application may not be there yet. Raises SpecError."""
+    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
 
 
 def needs_early_failover(answers: Answers) -> bool:

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.parse import located
+from holdfast.design.planning.answers import Money
 from holdfast.design.planning.units import number
 from holdfast.design.settle import settle
 from holdfast.model.spec import Problem
@@ -19,6 +20,8 @@ PRICES = """\
 # put in your provider's prices and today's date, and run `holdfast init` again.
 date: 2026-12-25
 currency: EUR
+# For a budget in another currency: what one unit of it is worth in the currency above.
+rates: {EUR: 1, USD: 0.9, GBP: 1.15, CHF: 1.05}
 
 # The servers to choose from, as rented from a hosting company.
 servers:
@@ -60,6 +63,17 @@ class ServerClass(BaseModel):
     price: Price
 
 
+class Rates(BaseModel):
+    """The worth of each currency that a budget can be given in."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    EUR: Price
+    USD: Price
+    GBP: Price
+    CHF: Price
+
+
 class Prices(BaseModel):
     """The table; `PRICES` explains each entry."""
 
@@ -67,6 +81,7 @@ class Prices(BaseModel):
 
     date: date
     currency: str = Field(pattern="^[A-Z]{3}$")
+    rates: Rates
     servers: tuple[ServerClass, ...] = Field(min_length=1)
     disk_gb: Price
     storage_gb: Price
@@ -76,13 +91,23 @@ class Prices(BaseModel):
     managed: Price
     hour: Price
 
+    def converted(self, money: Money) -> Money:
+        """Return an amount in the currency of this table."""
+        rate = 1 if money.currency in ("", self.currency) else getattr(self.rates, money.currency)
+        return Money(money.amount * rate, self.currency)
+
+    def in_words(self, money: Money) -> str:
+        """Return an amount as it was given, and converted if it is in another currency."""
+        ours = self.converted(money)
+        return str(ours) if money.currency in ("", self.currency) else f"{money} (about {ours})"
+
 
 def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     """Return the table in a YAML text; ``file`` is its name in problems. Raises SpecError."""
     root, malformed = yamltext.read(text, file)
     if malformed or root is None or not isinstance(root.value, dict):
         raise SpecError(malformed or [Located(file, 1, 1, "this holds no prices", "remove it to get the usual ones")])
-    known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
+    known = frozenset((*Prices.model_fields, *ServerClass.model_fields, *Rates.model_fields))
     found, faults = settle(Prices, yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults))]
     wrong = wrong or [*_ambiguous(root, file)]

@@ -7,11 +7,18 @@ from textwrap import wrap
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.parse import parse
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import APP_PROCESSORS, app_servers, cluster, without_holdfast
-from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
-from holdfast.design.planning.first_file import FEWEST, FOR_TWO, USUAL_RTO_S, Servers, first_file, lab_servers
+from holdfast.design.planning.answers import Answers, Money, SecondPlace
+from holdfast.design.planning.first_file import (
+    FEWEST,
+    FOR_TWO,
+    USUAL_RTO_S,
+    Servers,
+    first_file,
+    lab_servers,
+    spec_of,
+)
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.questions import QUESTIONS, in_words, matters, understood
@@ -46,7 +53,7 @@ def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None
         others.append(two_sites.weighed)
         chosen = two_sites if answers.second_place is SecondPlace.STANDBY else chosen
     if servers and answers.servers >= FEWEST:
-        chosen = _candidate(answers, prices, replace(servers, standby={}) if no_standby else servers, in_lab=False)
+        chosen = _candidate(answers, prices, replace(servers, standby={}) if no_standby else servers)
     found = _proposal(answers, prices, chosen.design.spec, chosen.weighed, others, no_standby)
     if found.refusals:
         return found, ""
@@ -59,11 +66,6 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
     others = [each for each in propose(answers, prices, design.spec.name)[0].alternatives if each.by_holdfast]
     found = _proposal(answers, prices, design.spec, cluster(answers, prices, design), others)
     return replace(found, refusals=(*verdict.mismatches(answers, design.spec), *found.refusals))
-
-
-def spec_of(text: str) -> Spec:
-    """Return the spec of a first file, whose application may not be there yet. Raises SpecError."""
-    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
 
 
 def _counts(answers: Answers) -> list[int]:
@@ -85,10 +87,8 @@ def _with_standby(answers: Answers, prices: Prices, count: int) -> _Candidate:
     return _candidate(answers, prices, lab_servers(count, FEWEST))
 
 
-def _candidate(answers: Answers, prices: Prices, servers: Servers, in_lab: bool = True) -> _Candidate:
-    """Weigh a cluster as it will really stand: a lab has a floating address where a provider has a balancer."""
-    real = replace(servers, vip="") if in_lab and answers.hosting is not Hosting.OWN else servers
-    design = make_design(spec_of(first_file("plan", real, answers)))
+def _candidate(answers: Answers, prices: Prices, servers: Servers) -> _Candidate:
+    design = make_design(spec_of(first_file("plan", servers, answers)))
     return _Candidate(servers, design, cluster(answers, prices, design))
 
 

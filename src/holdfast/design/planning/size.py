@@ -45,11 +45,12 @@ def load_of(answers: Answers) -> Load:
     today_per_s = busy_per_s(traffic, answers.business) * answers.peak
     per_day = average_per_s * (DAY_S if traffic.period_s >= DAY_S else HOUR_S / BUSY_HOUR) * answers.growth
     steps = ((f"× {round(each, 2):g}", why) for each, why in (*counting, *timing, *ahead))
+    per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] * (traffic.period_s > 1)
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     return Load(
         today_per_s,
         today_per_s * answers.growth,
-        ((str(traffic), "usually"), *steps),
+        ((str(traffic), "usually"), *per_second, *steps),
         per_day,
         answers.data_gb + YEARS * answers.data_growth_gb,
         answers.uploads_gb + YEARS * answers.uploads_growth_gb,
@@ -116,8 +117,10 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         if not able or sum(disk.values()) > LARGEST_DISK_GB:
             return ()
         server = min(able, key=lambda each: each.price)
+        spare = any(busy <= each.processors < server.processors for each in prices.servers)
+        why_more = "; the others come with the cheapest server that has enough memory" * spare
         reasons = (
-            ("processors", _why_busy(busy, serving * app, database)),
+            ("processors", _why_busy(busy, serving * app, database) + why_more),
             ("memory", _shares(memory)),
             ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}"),
         )
@@ -125,6 +128,12 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         capacity_per_s = load.planned_per_s * server.processors / busy if busy else inf
         found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons))
     return tuple(found)
+
+
+def fullest_disk_gb(load: Load, database: bool) -> float:
+    """Return the largest disk of a cluster whose database has servers of its own."""
+    roles = [frozenset({"files", "backup", "logs", "metrics"}), *[frozenset({"database"})] * database]
+    return max(sum(_disk(load, each, database).values()) for each in roles)
 
 
 def _role(duties: Duties, has_database: bool) -> str:

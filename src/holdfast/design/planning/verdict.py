@@ -5,11 +5,11 @@ from math import isinf
 
 from holdfast.components import registry
 from holdfast.design.planning import software
-from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
+from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S, balancer_s
 from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, needs_early_failover
-from holdfast.design.planning.proposal import Alternative, Kind, Proposal, Refusal
-from holdfast.design.planning.size import LARGEST_DISK_GB, YEARS, processors
+from holdfast.design.planning.proposal import Alternative, Kind, Load, Proposal, Refusal
+from holdfast.design.planning.size import DATABASE_SHARE, LARGEST_DISK_GB, YEARS, fullest_disk_gb, processors
 from holdfast.design.planning.units import amount, rounded
 from holdfast.model.spec import Spec
 from holdfast.model.storage import backup_options
@@ -92,6 +92,10 @@ def _no_standby(answers: Answers, fault: str) -> Refusal:
 
 def _too_large(found: Proposal) -> Refusal:
     load, most = found.load, max(each.processors for each in found.prices.servers)
+    disk_gb = fullest_disk_gb(load, found.answers.database.in_cluster)
+    leader = processors(found.answers, load) * DATABASE_SHARE
+    if disk_gb > LARGEST_DISK_GB and leader <= most and not _clusters(found):
+        return _too_much_data(load, disk_gb)
     more = f"Take more servers: a {able[0].name} would carry it." if (able := _clusters(found)) else ""
     return Refusal(
         f"no server in the price table is large enough (at most {most} processors and {LARGEST_DISK_GB:,} GB of "
@@ -101,6 +105,19 @@ def _too_large(found: Proposal) -> Refusal:
         more
         or "Check the factors of the load first; if you know your requests a second, give those as `traffic`. If the "
         "figures are right, put a CDN in front, move uploads to object storage, or split the database.",
+    )
+
+
+def _too_much_data(load: Load, disk_gb: float) -> Refusal:
+    size_gb, what, instead = max(
+        (load.uploads_gb, "uploads", "Keep the uploads in object storage (`uploads: none`)."),
+        (load.data_gb, "data", "Archive old data, or have a provider run the database (`database: external`)."),
+        (load.logs_gb, "logs", "Keep logs for a shorter time (`logs: 7 days`), and archive them elsewhere."),
+    )
+    return Refusal(
+        f"a server would need {rounded(disk_gb)} GB of disk in {YEARS} years, backups included, and the limit is "
+        f"{LARGEST_DISK_GB:,} GB. The main cause is {rounded(size_gb)} GB of {what}",
+        instead,
     )
 
 
@@ -120,12 +137,19 @@ def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[s
             f"{amount(min(BY_HAND_S.values()))}. Anything faster takes three places and a database that spans them."
         )
     hosted = "A hosted shop, or managed hosting" if answers.business is Business.SHOP else "Managed hosting"
+    slow = "Every failover takes time."
+    if answers.hosting is not Hosting.OWN and cluster.outage_s == balancer_s():
+        slow = (
+            "That is the assumed delay of a provider's load balancer; your own network needs none (`hosting: own`)."
+        )
+    if all("budget" in dict(each.misses) for each in found.alternatives):
+        cheaper = (*cheaper, "No alternative here is that cheap. Consider a single server with daily backups.")
     return {
         "staff": f"{hosted} with daily backups, where the provider does that work. Or hire an agency for about "
         f"{cluster.hours} hours a month (`staff: agency`).",
         "outage": "Give every layer three hosts, and the front door a floating address or a load balancer."
         if isinf(cluster.outage_s)
-        else "Every failover takes time. Allow for it in `outage`, and let clients try again meanwhile.",
+        else f"{slow} Allow more time in `outage`, and let clients try again meanwhile.",
         "downtime": f"{second} If you meant dead servers only, give that limit as `outage` and drop `downtime`.",
         "loss": "Give the database three hosts, and promise `durability: availability`.",
         "second_place": "Add a standby site to the cluster file, or answer `second_place: backups`.",
@@ -160,19 +184,41 @@ def closest(found: Proposal) -> str:
     return f"Closest to your goals: {best.name}, for about {Money(best.monthly, found.prices.currency)} a month.{but}"
 
 
+def cheaper_way(found: Proposal, cluster: Alternative) -> str:
+    """Return which alternative costs less with wages and meets the goals; "" if none does.
+
+    A goal that was only assumed must not sell a cluster to somebody who does not need one.
+    """
+    prices = found.prices
+    able = (each for each in found.alternatives if found.answers.given.keys().isdisjoint(dict(each.misses)))
+    best = min((cluster, *able), key=lambda each: each.with_work(prices))
+    if best == cluster:
+        return ""
+    theirs, ours = (Money(each.with_work(prices), prices.currency) for each in (best, cluster))
+    but = f" The catch: {'; '.join(why for _, why in best.misses)}." if best.misses else ""
+    return (
+        f"{'There is a cheaper cluster' if best.by_holdfast else 'You may not need Holdfast'}: {best.name} meets the "
+        f"goals that you gave, for {theirs} a month with wages, against {ours}.{but}"
+    )
+
+
+def guessed(answers: Answers) -> list[str]:
+    """Return the unanswered questions on which a whole plan rests, in words."""
+    unknown = {
+        "the software": answers.software is software.UNKNOWN,
+        "the kind of database": "database" not in answers.given and answers.software.folder != "wordpress",
+        "the traffic": "traffic" not in answers.given,
+        "the size of the database": "data" not in answers.given and answers.database.in_cluster,
+        "the size of the uploads": "uploads" not in answers.given,
+    }
+    return [what for what, is_unknown in unknown.items() if is_unknown]
+
+
 def advice(found: Proposal, spec: Spec, cheaper: Sequence[str]) -> Iterator[str]:
     """Yield what a buyer of this cluster should know, the weightiest first."""
     if found.cluster is None:
         return
-    budget, currency = found.answers.budget, found.prices.currency
-    others = (each for each in found.alternatives if not (each.by_holdfast or each.misses))
-    if (best := min((found.cluster, *others), key=lambda each: each.with_work(found.prices))) != found.cluster:
-        yield (
-            f"You may not need Holdfast: {best.name} meets your goals, too, for {Money(best.monthly, currency)} "
-            f"a month. Counting the work at {Money(found.prices.hour, currency)} an hour, that is cheaper."
-        )
-    if budget and budget.currency not in ("", currency):
-        yield f"Your budget was not checked: it is in {budget.currency}, and prices.yaml is in {currency}."
+    yield from filter(None, [cheaper_way(found, found.cluster)])
     yield from _about_places(found.answers, spec)
     yield from _about_software(found.answers)
     yield from cheaper
@@ -192,6 +238,7 @@ def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
     if spec.sites and not spec.entry.announce:
         yield "After the loss of the main place, DNS must lead visitors to the other one: set up `edge.announce`."
     if spec.sites:
+        yield "The sites need a VPN or a private line between them, which is not in the price."
         yield "Hosts cannot yet be added to a cluster with two sites, so leave room to grow."
     if answers.loss is Loss.NEVER and answers.second_place is not SecondPlace.NONE:
         yield "No data is lost when a server dies. The loss of the whole place can still cost the latest changes."
