@@ -17,6 +17,7 @@ from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
 from holdfast.design.planning.questions import read_answers
+from holdfast.design.site_findings import site_findings
 from holdfast.drills.record_json import as_json
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
@@ -69,6 +70,10 @@ FILES = {
         THREE + ", z: {address: 10.6.0.1, site: south}", "sites: {north: {}, south: {standby: true}}", backup=None
     ),
 }
+FILES["sites with files"] = FILES["sites"].replace(
+    f"{APP}}}", f"{WITH_FILES}}}\n  uploads: {{kind: files}}\n  cache: {{}}"
+)
+FILES["lab"] = FILES["early"].replace("10.5.", "10.77.")
 
 
 @cache
@@ -273,7 +278,7 @@ def test_an_arbitrator_is_no_copy() -> None:
 
 
 def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
-    _, lost, recovery = row(document("sites"), "Site north is cut off.*")
+    _, lost, recovery = row(document("sites"), "The main site is cut off.*")
     assert ("last seconds" in lost, "Somebody decides" in recovery) == (True, True)
 
 
@@ -282,6 +287,35 @@ def test_what_others_must_do_in_a_failover_is_named() -> None:
     text = document("provider", "hosting: rented")
     assert "provider needs to move the address comes on top" in text
     assert "Which load balancer?" not in text
+
+
+def test_all_that_check_says_about_sites_is_in_the_document() -> None:
+    text = document("sites with files", "staff: an agency")
+    assert all(each.what in text for each in site_findings(subject("sites with files").design))
+    assert re.search("uploads.*sessions.*1 hour", " ".join(row(text, "The main site is cut off.*")))
+    assert "limited by the standby server" in text
+    assert "More servers help" not in text
+
+
+def test_every_server_that_reaches_the_database_is_named_as_a_way_in() -> None:
+    assert "root on server a, b, c, d or e can" in document("tiers")
+    assert "root on server a, b, c or z can" in document("sites")
+
+
+def test_the_address_of_a_lab_does_not_meet_a_goal_for_a_provider() -> None:
+    text = document("lab", "{hosting: rented, outage: 10 s}")
+    assert "within 3 s. Behind your provider's load balancer, allow 15 s" in text
+    assert row(text, "Outage when.*")[1:] == ["up to 15 s", "NO"]
+
+
+def test_the_first_pages_say_what_was_guessed() -> None:
+    assert "had to guess the software, the kind of database" in document("usual", "peak: 2").partition("## 1.")[0]
+    assert "provisional" not in document("galera", "{software: wordpress, visits: 9, data: 1 GB, uploads: 1 GB}")
+
+
+def test_a_site_without_data_hears_nothing_of_losing_it() -> None:
+    text = document("no database", "{database: none, uploads: none, visits: 20}")
+    assert not re.search("latest changes|Replicas|for databases|writes to|How large is the| 0%", text)
 
 
 # Evidence
@@ -343,6 +377,7 @@ def test_the_move_names_the_tools_of_its_database_and_what_shortens_it() -> None
     assert "for about 95 minutes (a rough estimate" in text
     assert "shrinks to about 20 minutes" in text
     assert "more than a night" in document("usual", "data: 600 GB")
+    assert "shrinks" not in document("galera", "{data: 600 GB, uploads: 5 GB}")
     assert "nothing to import" in document("no database")
 
 

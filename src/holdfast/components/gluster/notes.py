@@ -15,6 +15,4 @@ def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
         "server, it survives a failure; unlike object storage, it needs no change to the application.",
     )
     if spec.of_kind("backup"):
-        yield Note(
-            Topic.BACKUPS, "The application's first server backs up shared folders. While it is down, none does."
-        )
+        yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

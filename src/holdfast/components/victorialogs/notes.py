@@ -18,3 +18,5 @@ def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
         f"{round(options.lines_a_day, -3):,} lines a day, and each request writes at least one."
         f"{archive if spec.of_kind('backup') else ''}",
     )
+    if spec.sites:
+        yield Note(Topic.MONITORING, "Each site keeps only its own logs: the standby site has no copy of these.")

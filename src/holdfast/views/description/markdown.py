@@ -4,7 +4,10 @@ from collections.abc import Iterable, Iterator
 
 from holdfast import __version__
 from holdfast.design.design import Design
+from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
 from holdfast.design.planning.questions import QUESTIONS
+from holdfast.design.planning.units import amount
+from holdfast.design.site_findings import site_findings
 from holdfast.model.note import Topic
 from holdfast.views.description import proposal
 from holdfast.views.description.evidence import evidence
@@ -66,9 +69,9 @@ def _architecture(subject: Subject) -> Iterator[str]:
     if subject.spec.sites:
         main, standby = (each.name for each in subject.spec.sites)
         yield (
-            f"Site {standby} is a cluster of its own that follows {main}; writes do not wait for it. It takes over "
-            "only on command, because it cannot tell a destroyed site from a broken line. The failure times in this "
-            f"document apply while {main} is in charge."
+            f"The standby site “{standby}” is a cluster of its own that follows “{main}”; writes do not wait for it. "
+            "It takes over only on command, because it cannot tell a destroyed site from a broken line. The failure "
+            "times in this document apply while the main site is in charge."
         )
 
 
@@ -90,10 +93,10 @@ def _security(subject: Subject) -> Iterator[str]:
     spec = subject.spec
     ports = joined([str(port) for port in sorted({flow.port for flow in subject.design.flows if not flow.source})])
     yield f"Each server has a firewall. Ports open to everybody: {ports}. The appendix lists all other connections."
-    yield (
-        "Traffic for databases, backups and logs is encrypted. Traffic from the front door to the application is "
-        "not, so the network between the servers must be private."
-    )
+    kinds = {"database": "databases", "backup": "backups", "logs": "logs"}
+    if encrypted := [name for kind, name in kinds.items() if spec.of_kind(kind)]:
+        yield f"Traffic for {joined(encrypted)} is encrypted."
+    yield "Traffic from the front door to the application is not encrypted, so the servers' network must be private."
     yield from map(plain, subject.notes(Topic.SECURITY))
     yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
     who = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""
@@ -102,7 +105,8 @@ def _security(subject: Subject) -> Iterator[str]:
         "`holdfast history` shows who changed the cluster, but is not tamper-proof and does not show who read data."
     )
     if subject.databases:
-        hosts = joined(spec.hosts_of("database"), "or")
+        whole = subject.design.spec
+        hosts = joined(sorted({*whole.hosts_of("database"), *whole.hosts_of("app")}), "or")
         yield f"An intruder who becomes root on server {hosts} can read and change the database."
     yield (
         "Holdfast generates the cluster's passwords and keeps them out of the cluster file. The recovery key "
@@ -130,7 +134,9 @@ def _moves(subject: Subject) -> Iterator[str]:
 
 
 def _risks(subject: Subject) -> Iterator[str]:
-    yield from (f"{capital(each.what)}. Remedy: {each.remedy}." for each in subject.findings)
+    yield from (f"{capital(each.what)}. Remedy ({each.where}): {each.remedy}." for each in subject.findings)
+    for each in site_findings(subject.design):
+        yield f"{capital(each.where)}: {each.what.rstrip('.')}. Remedy: {each.remedy}."
     yield from subject.notes(Topic.RISKS)
     if subject.spec.sites:
         yield "If a site is declared lost but still runs out of reach, whatever visitors save there is lost."
@@ -144,13 +150,24 @@ def _assumptions(subject: Subject) -> Iterator[str]:
         "The application runs on several servers at once, keeps no sessions on disk, and reconnects after errors.",
         "Servers fail independently unless the cluster file puts them in one zone, and disks keep what they confirm.",
     )
-    yield bullets(map(plain, (*general, *subject.notes(Topic.ASSUMPTIONS))))
+    yield bullets(map(plain, (*general, *_downtime(subject), *subject.notes(Topic.ASSUMPTIONS))))
     if subject.proposal and (assumed := subject.proposal.assumptions):
         yield "These questions were not answered. If a value is wrong, correct it in `answers.yaml`."
         yield table(
             ("Key", "Question", "Assumed"),
             ((key, QUESTIONS[key].text.replace("`", ""), value) for key, value in assumed),
         )
+
+
+def _downtime(subject: Subject) -> Iterator[str]:
+    if subject.proposal:
+        answers = subject.proposal.answers
+        yield (
+            "The downtime of a year counts one dead server, monthly updates, and one failure of power or network "
+            f"that lasts {amount(PLACE_S[answers.hosting])}. It does not count bugs or mistakes."
+        )
+        if subject.spec.sites:
+            yield f"Noticing a lost site, switching and redirecting visitors take {amount(BY_HAND_S[answers.staff])}."
 
 
 def _parts(design: Design) -> str:
@@ -167,13 +184,10 @@ def _connections(design: Design) -> str:
     found: dict[tuple[str, int, str], list[tuple[str, str]]] = {}
     for flow in design.flows:
         found.setdefault((flow.reason, flow.port, flow.protocol), []).append((flow.source, flow.target))
-    lines = (
-        (
-            reason,
-            "" if protocol == "vrrp" else f"{port}/{protocol}",
-            listed(sorted({source or "everybody" for source, _ in pairs})),
-            listed(sorted({target for _, target in pairs})),
-        )
-        for (reason, port, protocol), pairs in sorted(found.items())
-    )
+    ports: dict[tuple[str, str, str], list[str]] = {}
+    for (reason, port, protocol), pairs in sorted(found.items()):
+        sources = listed(sorted({source or "everybody" for source, _ in pairs}))
+        targets = listed(sorted({target for _, target in pairs}))
+        ports.setdefault((reason, sources, targets), []).append("" if protocol == "vrrp" else f"{port}/{protocol}")
+    lines = ((reason, ", ".join(own), sources, targets) for (reason, sources, targets), own in ports.items())
     return table(("Purpose", "Port", "From", "To"), lines)

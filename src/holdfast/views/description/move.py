@@ -34,8 +34,9 @@ def move_plan(design: Design, application: str, move: Move) -> Iterator[str]:
     yield (
         "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
         f"exists only in the cluster. Close the site again, copy {joined(list(parts))} back by hand{tunnel}, and "
-        "point DNS back. Holdfast has no command for this, and an older database may refuse a newer dump, so try it "
-        "during the rehearsal."
+        "point DNS back. Holdfast has no command for this, so try it during the rehearsal."
+        + " An older database may refuse a newer dump."
+        * (DATABASE in parts)
     )
 
 
@@ -85,7 +86,11 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
         else:
             yield f"The size of {name} is unknown. Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB."
     yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
-    if len(parts) > 1 and parts[DATABASE].import_s and parts[UPLOADS].import_s > SWITCH_S:
+    if (
+        len(parts) > 1
+        and (dump_s := parts[DATABASE].import_s)
+        and parts[UPLOADS].import_s > max(SWITCH_S, dump_s / 4)
+    ):
         yield (
             "If you can stop new uploads earlier, import them beforehand. The outage then shrinks to about "
             f"{amount(outage_s(parts[DATABASE]))}."
@@ -103,7 +108,10 @@ def _steps(design: Design, application: str, what: str) -> Iterator[str]:
     each_folder = f", and likewise for {joined(folders[1:])}" if folders[1:] else ""
     into = f" --into {folders[0]}" if folders[1:] else ""
     dump = f" Make the dump with `{export} >old.dump`." if export else ""
-    yield "**Two weeks before: build.** Set up the servers with `holdfast apply`. The old site keeps running."
+    yield (
+        "**Two weeks before: build.** Set up the servers and your own application with `holdfast apply`; the import "
+        "brings no code. Settle the certificate, alerts and off-site backups now. The old site keeps running."
+    )
     yield (
         f"**One week before: rehearse.** Copy {what} to your computer, and time that.{dump} Run "
         f"`holdfast import{words}{into} --replace`{each_folder}. Test the new site with mail and payments switched "

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from math import isinf, log
 
-from holdfast.design.planning.proposal import Alternative, Proposal
+from holdfast.design.planning.proposal import Alternative, Kind, Proposal
 from holdfast.design.planning.units import amount, rounded
 from holdfast.views.report.markdown import bullets, plain, table
 from holdfast.views.words import capital, counted
@@ -47,17 +47,26 @@ def capacity(proposal: Proposal) -> Iterator[str]:
         yield f"**{plain(str(size))}**"
         yield bullets(plain(f"{capital(what)}: {why}.") for what, why in size.reasons)
     most, found = capacity_per_s(cluster), proposal.load
+    weakest = min(cluster.sizes, key=lambda each: each.capacity_per_s)
+    servers = f"{weakest.role} server{'s' * (weakest.count > 1)}".strip()
+    limit = f", limited by the {servers}" if weakest.role else ""
+    today, planned = (_share(each / most) for each in (found.today_per_s, found.planned_per_s))
     yield (
-        f"**Headroom.** Servers of this size take about {rounded(most)} requests a second. Today's peak uses "
-        f"{found.today_per_s / most:.0%} of that, and next year's {found.planned_per_s / most:.0%}. Holdfast has not "
-        "checked that your servers have this size."
+        f"**Headroom.** The cluster can take about {rounded(most)} requests a second{limit}. Today's peak uses "
+        f"{today} of that, and next year's {planned}. Holdfast has not checked that your servers have this size."
     )
+    more = proposal.answers.database.in_cluster and cluster.kind is Kind.CLUSTER
     yield (
         f"**When to grow.** Order larger servers when a disk is {GROW_AT:.0%} full, or when peaks reach "
         f"{rounded(GROW_AT * most)} requests a second. "
-        f"{_when(GROW_AT * most / found.today_per_s, proposal.answers.growth)} "
-        "More servers help the application, but do not speed up writes to a database."
+        f"{_when(GROW_AT * most / found.today_per_s, proposal.answers.growth)}"
+        + " More servers help the application, but do not speed up writes to the database."
+        * more
     )
+
+
+def _share(part: float) -> str:
+    return f"{part:.0%}" if part >= 0.01 else "less than 1%"
 
 
 def _when(room: float, growth: float) -> str:
@@ -94,7 +103,8 @@ def _no_miss(proposal: Proposal, alternative: Alternative) -> str:
         return ""
     more = alternative.monthly - proposal.cluster.monthly
     if more > 0:
-        return f"it costs {money(proposal, more)} more"
+        cheaper = alternative.with_work(proposal.prices) < proposal.cluster.with_work(proposal.prices)
+        return f"it costs {money(proposal, more)} more{', but saves more than that in wages' * cheaper}"
     return "it takes more work" if alternative.hours > proposal.cluster.hours else "nothing in your goals"
 
 

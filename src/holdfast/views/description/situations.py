@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from holdfast.design.failures import Cost, Failure
+from holdfast.design.planning.alternatives import BY_HAND_S
+from holdfast.design.planning.units import amount
 from holdfast.model.note import Topic
 from holdfast.model.outage import LASTING, Impact
 from holdfast.views.description.subject import Subject
@@ -25,7 +27,7 @@ class Situation(NamedTuple):
 
 def situations(subject: Subject) -> Iterator[Situation]:
     """Yield what an owner asks about, from the likely to the rare."""
-    where = f" in {subject.spec.site.name}" if subject.spec.site else ""
+    where = " at the main site" if subject.spec.site else ""
     for costs in _by_recovery(subject.servers):
         names = joined([each.failure.name for each in costs], "or")
         yield _situation(
@@ -71,6 +73,8 @@ def _situation(event: str, costs: Sequence[Cost]) -> Situation:
 
 def _mistake(subject: Subject) -> Situation:
     event, noticed = "Somebody deletes data by mistake", "The data is missing"
+    if not subject.databases:
+        event, noticed = "Somebody deletes uploads by mistake", "The files are missing"
     if not subject.backup:
         return Situation(event, noticed, "All that was deleted", "None: there are no backups")
     young = ", except uploads less than an hour old" if subject.folders else ""
@@ -80,22 +84,32 @@ def _mistake(subject: Subject) -> Situation:
 
 def _site(subject: Subject) -> Iterator[Situation]:
     if subject.spec.sites:
-        main, standby = (each.name for each in subject.spec.sites)
+        hand = f" (about {amount(BY_HAND_S[subject.proposal.answers.staff])} in all)" if subject.proposal else ""
         yield Situation(
-            f"Site {main} is cut off or destroyed",
-            f"Nothing works until {standby} has taken over and visitors are directed there",
-            f"Changes that had not reached {standby}, usually the last seconds",
+            "The main site is cut off or destroyed",
+            "Nothing works until the standby site has taken over",
+            capital(joined(list(_lost_with_a_site(subject))) or "none"),
             "Somebody decides to switch, and gives one command"
-            + ("" if subject.spec.entry.announce else "; then DNS must change"),
+            + ("" if subject.spec.entry.announce else "; then DNS must change")
+            + hand,
         )
-        restart = f"Nothing, unless all of {main} restarts meanwhile: it then waits for a person"
-        yield Situation(f"Site {standby} fails", restart, "None", "It catches up when it is back")
+        restart = "Nothing, unless the whole main site restarts meanwhile: it then waits for a person"
+        yield Situation("The standby site fails", restart, "None", "It catches up when it is back")
     else:
         event = "All servers lose power or network"
         yield Situation(
             event, "The service is unreachable meanwhile", "None, if the disks survive", "Automatic once all are back"
         )
     yield total_loss(subject)
+
+
+def _lost_with_a_site(subject: Subject) -> Iterator[str]:
+    kinds = {
+        "database": "the latest changes (usually the last seconds)",
+        "files": "uploads not yet copied",
+        "cache": "sessions and jobs in the cache",
+    }
+    return (words for kind, words in kinds.items() if subject.spec.of_kind(kind))
 
 
 def total_loss(subject: Subject) -> Situation:
@@ -109,7 +123,7 @@ def total_loss(subject: Subject) -> Situation:
     recent = {"the database's last minute": subject.databases, "the last hour of uploads": subject.folders}
     lost = joined([words for words, there in recent.items() if there])
     if subject.spec.sites:
-        lost += f", if {subject.spec.sites[0].name} was in charge"
+        lost += ", if the main site was in charge"
     return Situation(event, noticed, capital(lost), "Somebody restores the off-site backup to new servers")
 
 
@@ -134,7 +148,9 @@ def failures(subject: Subject) -> Iterator[str]:
     yield (
         "A program fails on all hosts through a bug or a wrong setting. Pairs are listed with what they add to the "
         "single failures; `holdfast check --failures` has every combination. A returning server rejoins by itself. "
-        "Replace one that does not within a day. With two servers down, the rest may be too slow for peak traffic."
+        "If a server is still down after a day, replace it."
+        + " With two servers down, the rest may be too slow for peak traffic."
+        * any(each.noticed_s < LASTING for each in subject.pairs)
     )
 
 
@@ -150,6 +166,9 @@ def uploads_words(subject: Subject) -> Iterator[str]:
 
 def backups(subject: Subject) -> Iterator[str]:
     """Yield the chapter on backups and the loss of everything."""
+    if not (subject.backup or subject.databases or subject.folders):
+        yield "There are no backups, and neither a database nor a folder for uploads that would need them."
+        return
     if not subject.backup:
         yield "There are no backups. Replicas are no substitute: they repeat every deletion at once."
         return
@@ -161,14 +180,13 @@ def backups(subject: Subject) -> Iterator[str]:
             f"can be restored to any moment of the last {subject.backup.keep[:-1]} days. A trial restore runs weekly."
         )
     if subject.spec.sites:
-        standby = subject.spec.sites[-1].name
         lines.append(
-            f"Site {standby} has no copy of these backups. It makes its own only while it is in charge, and keeps "
+            "The standby site has no copy of these backups. It makes its own only while it is in charge, and keeps "
             "them on its own servers. After a switch, only those can be restored."
         )
     yield bullets(map(plain, (*lines, *uploads_words(subject), *subject.notes(Topic.BACKUPS))))
     if not subject.offsite:
-        yield "**If all servers are lost, so is all data:** every backup is on one of them."
+        yield "**If all servers are lost, so is all their data:** every backup is on one of them."
         return
     key = "the recovery key" if subject.design.state_copies() else "the folder `.holdfast` beside it"
     yield (

@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 from urllib.parse import quote
 
+from holdfast.design.planning.alternatives import balancer_s
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.questions import in_words
 from holdfast.design.planning.software import EXTERNAL, OTHER, UNKNOWN
 from holdfast.design.planning.units import amount, rounded
+from holdfast.design.planning.verdict import cheaper_way, guessed
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import LASTING
 from holdfast.views.description.evidence import checks, evidence_words
@@ -52,13 +54,13 @@ def _scenario(proposal: Proposal) -> str:
     answers = proposal.answers
     built = f", built with {answers.software}," if answers.software not in (OTHER, UNKNOWN) else ""
     stored = {"in its database": answers.data_gb, "of uploads": answers.uploads_gb}
-    holds = joined([f"{size:,g} GB {what}" for what, size in stored.items() if size]) or "no data yet"
+    holds = joined([f"{size:,g} GB {what}" for what, size in stored.items() if size])
     growth = f"{answers.growth:.4g}-fold growth" if answers.growth >= 2 else f"{answers.growth - 1:.0%} growth"
-    assumed = [key for key in ("business", "traffic", "data", "uploads") if key not in answers.given]
+    business = answers.business.in_words if "business" in answers.given else "the application"
+    peaks = f", and for peak days with {answers.peak:g} times the usual traffic" * (answers.peak > 1)
     return (
-        f"{capital(answers.business.in_words)}{built} handles {answers.traffic} and holds {holds}. The plan allows "
-        f"for {growth} within a year, and for peak days with {answers.peak:.4g} times the usual traffic."
-        f"{f' Not answered, and so assumed: {joined(assumed)}.' if assumed else ''}"
+        f"{capital(business)}{built} handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
+        f"for {growth if answers.growth > 1 else 'no growth'} within a year{peaks}."
     )
 
 
@@ -74,16 +76,22 @@ def _design(subject: Subject) -> Iterator[str]:
         within = f" within {longest_s:g} s" if longest_s else ""
         where = " at the main site" if spec.other else ""
         yield f"If any one fails{where}, the others take over automatically{within}."
+        if subject.proposal and (cluster := subject.proposal.cluster) and cluster.outage_s > longest_s:
+            yield f"Behind your provider's load balancer, allow {amount(cluster.outage_s)}."
         if spec.entry.vip and spec.entry.moved_by_provider:
             yield "The time that your provider needs to move the address comes on top."
     if subject.proposal and subject.proposal.answers.database is EXTERNAL:
-        yield "Your database stays outside it: no figure here includes its failures, backups or costs."
+        yield "Your database is not in the cluster: no figure here includes its failures, backups or costs."
     if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:
         yield from uploads_words(subject)
 
 
 def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[str]:
-    yield f"Each month, about {money(proposal, cluster.monthly)} and {cluster.hours} hours of work."
+    yield (
+        f"Each month, about {money(proposal, cluster.monthly)} and {cluster.hours} hours of work: "
+        f"{money(proposal, cluster.with_work(proposal.prices))} in all, at {money(proposal, proposal.prices.hour)} "
+        "an hour."
+    )
     if len(subject.moves) == 1 and not proposal.refusals:
         yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
 
@@ -99,21 +107,11 @@ def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
             yield f"As it stands, the design misses {counted(len(missed), 'goal')}: {joined(missed).lower()}."
         else:
             yield "On paper, the design meets every goal."
-        yield _comparison(proposal, cluster)
+        yield cheaper_way(proposal, cluster) or "With wages counted, no alternative meets your goals for less."
+    if guesses := guessed(proposal.answers):
+        yield f"This is provisional: Holdfast had to guess {joined(guesses)}."
     if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
         yield f"These tests have failed: {joined(failed)}."
-
-
-def _comparison(proposal: Proposal, cluster: Alternative) -> str:
-    prices, able = proposal.prices, (each for each in proposal.alternatives if not each.misses)
-    best = min((cluster, *able), key=lambda each: each.with_work(prices))
-    if best == cluster:
-        return "With wages counted, it is the cheapest of the alternatives that meet your goals."
-    theirs, ours = (money(proposal, each.with_work(prices)) for each in (best, cluster))
-    return (
-        f"But consider the alternative “{best.name}”, which meets your goals. With wages of "
-        f"{money(proposal, prices.hour)} an hour, it costs {theirs} a month, against {ours} for this design."
-    )
 
 
 def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[tuple[str, str, str, str]]:
@@ -122,8 +120,6 @@ def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> It
     for key, (goal, wanted, reached, met) in _goals(subject, proposal, cluster).items():
         if unset.get(key):
             yield goal, "no goal", reached, ""
-        elif key == "budget" and answers.budget and answers.budget.currency not in ("", proposal.prices.currency):
-            yield goal, wanted, reached, "not compared"
         else:
             assumed = "" if key in answers.given else " (assumed)"
             yield goal, wanted + assumed, reached, MET if met and key not in misses else MISSED
@@ -146,6 +142,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         reached, enough = "no data in the cluster", answers.second_place is not SecondPlace.STANDBY
     else:
         reached = places[has] if has is not SecondPlace.NONE else "not set up"
+    budget = proposal.prices.in_words(answers.budget) if answers.budget else ""
     yearly = (
         f"about {amount(cluster.downtime_s)}, counting power and network failures"
         if cluster.downtime_s < LASTING
@@ -155,8 +152,8 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         "outage": (
             "Outage when a server fails",
             f"up to {in_words(answers, 'outage')}",
-            outage_length(one.noticed_s),
-            one.noticed_s <= answers.outage_s,
+            outage_length(cluster.outage_s),
+            cluster.outage_s <= answers.outage_s,
         ),
         "loss": (
             "Data lost when a server fails",
@@ -182,7 +179,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
             reached,
             enough,
         ),
-        "budget": ("Cost a month", f"up to {answers.budget}", money(proposal, cluster.monthly), True),
+        "budget": ("Cost a month, without wages", f"up to {budget}", money(proposal, cluster.monthly), True),
     }
 
 
@@ -205,7 +202,7 @@ def _open_questions(subject: Subject) -> Iterator[str]:
     ):
         yield (
             "**Which load balancer?** The cluster file uses a floating address, which few providers allow. Their "
-            "load balancer is in the price, but it reacts more slowly than the times above assume."
+            f"load balancer is in the price. It may send some visitors to a dead server for {amount(balancer_s())}."
         )
     if spec.sites:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."

@@ -48,7 +48,7 @@ def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
         yield "Somebody deleted uploads", "holdfast restore --layer APPLICATION --to MOMENT --missing"
     if spec.sites:
         main, standby = (each.name for each in spec.sites)
-        yield f"Site {main} is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
+        yield "The main site is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
     elif subject.offsite:
         hosts = " ".join(host.name for host in spec.hosts)
         yield "All servers are lost", f"Read the chapter on backups, then: holdfast replace {hosts}"
