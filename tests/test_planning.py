@@ -154,6 +154,8 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a outage=10s", "delay of a provider's load balancer"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
         ("-a uploads=9TB", "Keep the uploads in object storage"),
+        ("-a peak=100x -a budget=50", "for that season only"),
+        ("-a requests=5000/s", "of them in the database's leader"),
         ("-a software=IIS", "needs Windows"),
         ("-a software=WordPress -a database=postgres", "`database: mysql`"),
         ("-a visits=900000000", "no server in the price table"),

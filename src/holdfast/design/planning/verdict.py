@@ -16,6 +16,8 @@ from holdfast.model.storage import backup_options
 
 # From here on, a page cache saves whole servers, and object storage is much cheaper than five copies on SSD.
 MANY_PROCESSORS, MUCH_DATA_GB = 8, 500
+# A day this many times as busy as usual is an event that people see coming.
+RARE_PEAK = 10
 
 
 def unsupported(answers: Answers) -> Iterator[Refusal]:
@@ -96,11 +98,14 @@ def _too_large(found: Proposal) -> Refusal:
     leader = processors(found.answers, load) * DATABASE_SHARE
     if disk_gb > LARGEST_DISK_GB and leader <= most and not _clusters(found):
         return _too_much_data(load, disk_gb)
+    alone = f", {rounded(leader)} of them in the database's leader" * (
+        found.answers.database.in_cluster and leader > most
+    )
     more = f"Take more servers: a {able[0].name} would carry it." if (able := _clusters(found)) else ""
     return Refusal(
         f"no server in the price table is large enough (at most {most} processors and {LARGEST_DISK_GB:,} GB of "
         f"disk): {rounded(load.planned_per_s)} requests a second need "
-        f"{rounded(max(1, processors(found.answers, load)))} processors in all, and in {YEARS} years there are "
+        f"{rounded(max(1, processors(found.answers, load)))} processors in all{alone}. In {YEARS} years there are "
         f"{rounded(load.data_gb)} GB of data and {rounded(load.uploads_gb)} GB of uploads, plus backups and logs",
         more
         or "Check the factors of the load first; if you know your requests a second, give those as `traffic`. If the "
@@ -139,17 +144,15 @@ def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[s
     hosted = "A hosted shop, or managed hosting" if answers.business is Business.SHOP else "Managed hosting"
     slow = "Every failover takes time."
     if answers.hosting is not Hosting.OWN and cluster.outage_s == balancer_s():
-        slow = (
-            "That is the assumed delay of a provider's load balancer; your own network needs none (`hosting: own`)."
-        )
-    if all("budget" in dict(each.misses) for each in found.alternatives):
-        cheaper = (*cheaper, "No alternative here is that cheap. Consider a single server with daily backups.")
+        slow = "Or avoid the delay of a provider's load balancer, in a network of your own (`hosting: own`)."
+    if not cheaper and all("budget" in dict(each.misses) for each in found.alternatives):
+        cheaper = ["No alternative here fits the budget. A single server with daily backups would cost less."]
     return {
         "staff": f"{hosted} with daily backups, where the provider does that work. Or hire an agency for about "
         f"{cluster.hours} hours a month (`staff: agency`).",
         "outage": "Give every layer three hosts, and the front door a floating address or a load balancer."
         if isinf(cluster.outage_s)
-        else f"{slow} Allow more time in `outage`, and let clients try again meanwhile.",
+        else f"Allow more time in `outage`, and let clients try again meanwhile. {slow}",
         "downtime": f"{second} If you meant dead servers only, give that limit as `outage` and drop `downtime`.",
         "loss": "Give the database three hosts, and promise `durability: availability`.",
         "second_place": "Add a standby site to the cluster file, or answer `second_place: backups`.",
@@ -160,6 +163,8 @@ def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[s
 def savings(found: Proposal) -> Iterator[str]:
     """Yield ways to make the cluster cheaper."""
     answers, large = found.answers, processors(found.answers, found.load) > MANY_PROCESSORS
+    if large and answers.peak >= RARE_PEAK and answers.hosting is not Hosting.OWN:
+        yield "The prices are for your busiest day, all year round. Rent large servers for that season only."
     if large and answers.software.hosted:
         yield "A page cache or CDN in front may allow much smaller servers: here PHP builds every page anew."
     if answers.hosting is not Hosting.OWN and found.load.data_gb > max(4 * answers.data_gb, MUCH_DATA_GB):
