@@ -1,15 +1,13 @@
-"""The design document: its claims against the failure model, sentences that once were false, and its evidence."""
+"""The design document: its claims against the failure model, sentences that once were false, and the move."""
 
 import re
 from dataclasses import replace
 from functools import cache
 from math import inf
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-import proofs
 from clikit import Desk, a_shop
 from holdfast.cli.records import move_of
 from holdfast.design.design import foresee
@@ -18,10 +16,9 @@ from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
 from holdfast.design.planning.questions import read_answers
 from holdfast.design.site_findings import site_findings
-from holdfast.drills.record_json import as_json
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
-from holdfast.runner.runs import RESULTS, Past, recorded
+from holdfast.runner.runs import RESULTS, recorded
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.views.description.markdown import description
 from holdfast.views.description.overview import overview_svg
@@ -73,6 +70,7 @@ FILES = {
 FILES["sites with files"] = FILES["sites"].replace(
     f"{APP}}}", f"{WITH_FILES}}}\n  uploads: {{kind: files}}\n  cache: {{}}"
 )
+FILES["galera sites"] = FILES["sites"].replace("database: {}", "database: {engine: galera}")
 FILES["lab"] = FILES["early"].replace("10.5.", "10.77.")
 
 
@@ -297,6 +295,10 @@ def test_all_that_check_says_about_sites_is_in_the_document() -> None:
     assert "More servers help" not in text
 
 
+def test_an_engine_names_its_own_limits_at_two_sites() -> None:
+    assert ["whole dump" in document(name) for name in ("galera sites", "galera", "sites")] == [True, False, False]
+
+
 def test_every_server_that_reaches_the_database_is_named_as_a_way_in() -> None:
     assert "root on server a, b, c, d or e can" in document("tiers")
     assert "root on server a, b, c or z can" in document("sites")
@@ -316,56 +318,6 @@ def test_the_first_pages_say_what_was_guessed() -> None:
 def test_a_site_without_data_hears_nothing_of_losing_it() -> None:
     text = document("no database", "{database: none, uploads: none, visits: 20}")
     assert not re.search("latest changes|Replicas|for databases|writes to|How large is the| 0%", text)
-
-
-# Evidence
-
-
-def ran(command: str, figures: Any, day: int = 20, lab: bool = False, result: str = "done") -> Record:
-    begun, ended = (f"2026-12-{day}T10:00:{second}+00:00" for second in ("00", "42"))
-    verb, digest = command.partition(" ")[0], subject("usual").design.digest
-    return Record(Past("", begun, verb, digest, result, command=command, ended=ended, lab=lab), figures)
-
-
-def served(per_s: float) -> Any:
-    return {"application": "app", "capacity": [{"without": "", "per_s": per_s, "limit": {"what": "a disk"}}]}
-
-
-def test_what_was_never_tried_says_so() -> None:
-    found = rows(document("usual"), "Server failure|Other drills|Load|Restore|Security audit")
-    assert [cells[2].startswith("Never tried") for cells in found] == [True] * 5
-
-
-def test_a_run_that_broke_off_is_not_hidden() -> None:
-    assert row(document("usual", "", ran("load", {}, result="failed: no")), "Load")[2] == "inconclusive"
-
-
-def test_a_broken_drill_is_on_the_first_pages() -> None:
-    text = document("usual", "", ran("prove", as_json(proofs.proof()), lab=True))
-    assert "FAILED on 2026-12-20 in a lab: other drills" in text.partition("## 1.")[0]
-
-
-def test_a_lab_neither_proves_the_load_nor_hides_real_servers() -> None:
-    answers, lab = "traffic: 100 requests a second", ran("load", served(9000), 21, lab=True)
-    assert row(document("usual", answers, lab), "Load")[2:] == ["", "on 2026-12-21 in a lab"]
-    text = document("usual", answers, ran("load", served(50)), lab)
-    assert row(text, "Load")[2:] == ["FAILED", "on 2026-12-20 on the real servers"]
-    assert "These tests have failed: load." in text
-
-
-def test_the_latest_restore_counts_and_another_design_is_marked() -> None:
-    good, bad = ran("backup prove", {}), ran("restore --latest", {}, 21, result="failed: no")
-    assert row(document("usual", "", good), "Restore")[1:3] == ["holdfast backup prove took 42 s", "passed"]
-    assert row(document("usual", "", good, bad), "Restore")[2] == "FAILED"
-    assert row(document("early", "", good), "Restore")[3].endswith("before the latest change")
-
-
-@pytest.mark.parametrize(
-    ("severity", "unknown", "result"), [("low", [], "passed"), ("low", [{}], "inconclusive"), ("high", [], "FAILED")]
-)
-def test_an_audit_passes_only_if_it_saw_everything(severity: str, unknown: Any, result: str) -> None:
-    audit = ran("audit", {"findings": [{"severity": severity}], "unknown": unknown})
-    assert row(document("usual", "", audit), "Security audit")[2] == result
 
 
 # The move

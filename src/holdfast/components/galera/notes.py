@@ -16,6 +16,12 @@ def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
             "If all its servers are lost, MariaDB does not fetch its data by itself. Restore it from a backup that "
             f"survived: holdfast restore --layer {layer.name} --to MOMENT.",
         )
+    if spec.sites:
+        yield Note(
+            Topic.RISKS,
+            "MariaDB at the standby site starts from a whole dump, and needs a new one after a restore or the loss "
+            "of a site. For a large database that takes hours, during which the standby cannot take over.",
+        )
     if len(layer.hosts) == 1:
         yield Note(Topic.ARCHITECTURE, "MariaDB runs on one server, without a replica.")
         return

@@ -141,6 +141,7 @@ def _risks(subject: Subject) -> Iterator[str]:
     if subject.spec.sites:
         yield "If a site is declared lost but still runs out of reach, whatever visitors save there is lost."
         yield "While there are two sites, servers can be replaced, but not added or removed."
+        yield "Not every feature has been tried with two sites. Rehearse a switch and an update in a lab first."
     yield "Spare servers do not help against a bug in the application, or against an attack that floods the network."
     yield "Holdfast is young. Its failure times were measured on lab machines, and yours may differ."
 

@@ -107,7 +107,7 @@ def _lost_with_a_site(subject: Subject) -> Iterator[str]:
     kinds = {
         "database": "the latest changes (usually the last seconds)",
         "files": "uploads not yet copied",
-        "cache": "sessions and jobs in the cache",
+        "cache": "whatever is in the cache, such as sessions",
     }
     return (words for kind, words in kinds.items() if subject.spec.of_kind(kind))
 
