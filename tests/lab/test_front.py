@@ -88,7 +88,8 @@ def test_strangers_and_releases_spoil_no_page(cluster: LabCluster) -> None:
     # Tabs that are open keep their scripts; a picture may have been removed on purpose.
     assert found["after"] == ["200 old.css", "200 old.js", "404 none"]
     assert found["uploads"] == {"taken": 64, "429": 16}
-    assert found["logged"] == ["/reset", "/reset/Mg/***/"]
+    # Each worker of nginx writes its own buffer, in any order.
+    assert sorted(found["logged"]) == ["/reset", "/reset/Mg/***/"]
 
 
 @pytest.fixture(scope="module")
