@@ -15,6 +15,7 @@ from lab.cluster import LabCluster, own_cluster
 from lab.edges import seconds_until
 from lab.figures import Measured
 from lab.test_sites import FOLLOWS_S, apart, switch
+from lab.test_tls import renew_all
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -37,6 +38,7 @@ DUMPS = "/var/lib/mysql/.copies/*.sql.gz"
 def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     with own_cluster(tmp_path_factory, "albums", SPEC, "album") as made:
         made.holdfast("apply", "-y", timeout_s=900)
+        renew_all(made)
         made.healthy()
         yield made
 

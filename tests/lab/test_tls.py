@@ -41,6 +41,12 @@ def let_time_pass(cluster: LabCluster, left: timedelta) -> None:
     on_all(cluster, "python3", "-B", "-W", "ignore", "-c", USE)
 
 
+def renew_all(cluster: LabCluster) -> None:
+    """Give the hosts certificates as after 60 days: signed by their own issuers, so one link longer."""
+    let_time_pass(cluster, timedelta(days=20))
+    on_all(cluster, *RENEW)
+
+
 def on_all(cluster: LabCluster, *argv: str) -> None:
     """Run a command on all hosts at once."""
     with ThreadPoolExecutor() as pool:

@@ -9,6 +9,7 @@ import pytest
 
 from lab.cluster import IGNORED, LabCluster
 from lab.figures import Measured
+from lab.test_tls import renew_all
 
 pytestmark = pytest.mark.lab
 
@@ -43,6 +44,7 @@ def test_no_upload_is_lost_with_the_host_of_the_writer(cluster: LabCluster, meas
     shutil.copytree(source, cluster.folder / "album", ignore=IGNORED, dirs_exist_ok=True)
     cluster.edit("  app: {", f"{LAYERS}  app: {{domains: [shop.example.org], database: database, ")
     cluster.holdfast("apply", "-y", timeout_s=900)
+    renew_all(cluster)
     writer = cluster.leader("albumdb", seen=cluster.healthy())
     others = [host for host in cluster.hosts if host != writer]
     for host in (*others, writer):

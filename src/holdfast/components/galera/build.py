@@ -196,10 +196,11 @@ def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
         (f"{TLS}/group", "pki/ca/sql.crt", f"pki/sql/{host}"),
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
-        for name, content in {"ca.crt": authority, "host.crt": f"{own}.crt", "host.key": f"{own}.key"}.items():
-            # Only a restart is sure to make the group forget a CA.
-            needed = Effect.RESTART if content == "pki/ca/sql.crt" else effect
-            yield _private(f"{folder}/{name}", value(content), unit, needed)
+        # Only a restart is sure to make the group forget a CA.
+        yield _private(f"{folder}/ca.crt", value(authority), unit, effect if folder == TLS else Effect.RESTART)
+        # MariaDB's own tools refuse a chain that ends before its root, as that of a renewed certificate does.
+        yield _private(f"{folder}/host.crt", value(f"{own}.crt") + value(authority), unit, effect)
+        yield _private(f"{folder}/host.key", value(f"{own}.key"), unit, effect)
 
 
 def _private(path: str, content: str, unit: str = "", effect: Effect = Effect.NONE) -> File:

@@ -10,8 +10,9 @@ from .session import Session, SilentError, StatementError, quoted
 
 _CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
 # Those that the file gave at the start or a reload; and those that a person has changed, which go back.
+# Not those that Galera and `site.py` set.
 _GIVEN = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
-    WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT LIKE 'wsrep%'
+    WHERE READ_ONLY = 'NO' AND VARIABLE_NAME NOT RLIKE '^(wsrep|read_only|gtid_slave_pos|replicate_)'
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
 
 

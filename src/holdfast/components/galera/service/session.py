@@ -11,6 +11,8 @@ CLIENT = (
     "/usr/bin/mariadb",
     "--no-defaults",
     "--socket=/run/mysqld/mysqld.sock",
+    # A socket needs none, and a server whose certificate has expired must be told to read the new one.
+    "--skip-ssl",
     "--batch",
     "--raw",
     "--skip-column-names",
