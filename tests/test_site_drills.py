@@ -10,6 +10,7 @@ from holdfast.design.site_findings import site_findings
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.tail import without_tail
 from holdfast.drills.check.values import LedgerHistory
+from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import loses_little
 from holdfast.drills.record import Verdict
 from holdfast.model.spec import SitePromises
@@ -62,3 +63,11 @@ def test_check_names_what_each_site_lacks() -> None:
     assert "2379" not in said
     assert "without backups" not in str(list(site_findings(make_design(spec_of(FILE + "  backup: {}")))))
     assert remedy(design().spec) == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["postgres", "galera"])
+def test_a_second_site_adds_three_drills(engine: str) -> None:
+    made = make_design(spec_of(FILE.replace("database: {", f"database: {{engine: {engine}, ")))
+    assert engine in made.components
+    assert {"site-switch", "site-lost", "site-cut", "leader-crash"} <= {each.name for each in scenarios(made)}

@@ -144,7 +144,7 @@ def _folders(context: Context) -> Iterator[Part]:
     for site in users(context.spec, context.layer):
         if context.host.name in site.hosts:
             path = own_part(context.layer.name, site)
-            words = (PROGRAM, "folder", path, str(owner(site)))
+            words = (PROGRAM, "folder", MOUNT, path, str(owner(site)))
             yield Step(f"the shared folder of {site.name}", words, ("test", "-d", path), timeout_s=MADE_WITHIN_S)
 
 

@@ -35,14 +35,14 @@ def _member_faults(design: Design) -> Iterable[Fault]:
     for name in design.components:
         units = _units(design, name)
         for unit, hosts in units.items():
-            short, word = _short(name, unit, len(units)), _word(design, name)
+            short, word = _short(name, unit, units), _word(design, name)
             yield from (_unit_fault(short, action, unit, hosts, word) for action in _ACTIONS)
 
 
 def member_fault(design: Design, component: str, action: str) -> str:
     """Return the name of the fault that does an action (``kill``, ``hang``, …) to the main unit of a component."""
     first = next(iter(units := _units(design, component)), "")
-    return f"{_short(component, first, len(units))}-{action}"
+    return f"{_short(component, first, units)}-{action}"
 
 
 def _units(design: Design, component: str) -> dict[str, frozenset[str]]:
@@ -64,9 +64,10 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
     )
 
 
-def _short(component: str, unit: str, units: int) -> str:
+def _short(component: str, unit: str, units: Iterable[str]) -> str:
     stem = unit.removesuffix(".service")
-    if units == 1 or stem == component:
+    # The service that comes with a second site renames no fault.
+    if [each for each in units if not each.endswith("-site.service")] in ([unit], []) or stem == component:
         return component
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 

@@ -6,7 +6,7 @@ gluster-tool volume [--is-made]     make the volume and set its options, on one 
 gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
 gluster-tool expel HOST             take the copy of a host out of the volume
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
-gluster-tool folder PATH NUMBER     make the folder of an application, for the user with that number
+gluster-tool folder UNIT PATH UID   make the folder of an application
 gluster-tool status                 how the folder is here, as JSON
 """
 
@@ -39,7 +39,9 @@ def main(*words: str) -> None:
                 expel(host)
             case ("mount", unit):
                 mount(unit)
-            case ("folder", path, number):
+            case ("folder", unit, path, number):
+                # A client that started too early can look mounted for a moment.
+                mount(unit)
                 make_folder(path, int(number))
             case ("status",):
                 print(json.dumps(status()))
