@@ -175,4 +175,5 @@ def test_equal_timelines_are_noticed_and_copied_anew(cluster: LabCluster) -> Non
 
 @pytest.mark.parametrize("drill", ["site-switch", "site-cut", "site-lost"])
 def test_a_drill_keeps_the_promise(cluster: LabCluster, drill: str) -> None:
+    cluster.ready(FOLLOWS_S)
     print(cluster.holdfast("drill", "run", drill, "-y", timeout_s=APPLY_S).stdout)
