@@ -33,7 +33,8 @@ def site_switch(
     cluster, begun = cluster_of(file, design, timeout_s), time.monotonic()
     readings = asyncio.run(cluster.observe(keepers(design)))
     silent = frozenset(member.host for member, each in readings.items() if each.facts == UNREACHABLE)
-    if silent:
-        say(f"no answer from {', '.join(sorted(silent))} after {time.monotonic() - begun:.0f} s")
-    show_and_perform(replace(cluster, without=silent), switch(design, to, bool(lost), readings), yes)
+    milestones = {f"gave up on {', '.join(sorted(silent))}" if silent else "all hosts answered": time.monotonic()}
+    operation = switch(design, to, bool(lost), readings, lambda name: milestones.setdefault(name, time.monotonic()))
+    show_and_perform(replace(cluster, without=silent), operation, yes)
+    say("since the command began: " + "; ".join(f"{at - begun:.1f} s {name}" for name, at in milestones.items()))
     say(f"{to} is in charge; {other} follows by itself as soon as it can. Next: holdfast status")

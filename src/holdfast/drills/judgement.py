@@ -70,7 +70,8 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         paths=paths,
         moments=moments_of(drill),
         points=points_of(drill),
-        phases_s=dict(drill.seen.phases_s),
+        # They are those of a failover within one site.
+        phases_s={} if drill.scenario.both_sites else dict(drill.seen.phases_s),
         old_side_acked_s=old_side_acked_s(drill),
         whole_after_s=drill.whole_after_s,
         by_hand=drill.maintenance.left

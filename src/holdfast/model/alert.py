@@ -41,7 +41,7 @@ STANDBY_NOT_READY = Alert(
 
 def at_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
     """Return a database's alerts so that only the site in charge raises them, and the alert about the standby."""
-    standby = 'holdfast_member_role{role="standby site"}'
+    standby = 'holdfast_member_role{role="standby host"}'
     return (*(replace(each, when=f"{each.when} unless on () {standby}") for each in alerts), STANDBY_NOT_READY)
 
 

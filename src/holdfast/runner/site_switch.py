@@ -1,6 +1,6 @@
 """The switch to the other site. The operator only begins a new term; the servers do the rest by themselves."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from holdfast.design.design import Design
@@ -27,8 +27,13 @@ def in_charge(readings: Readings) -> str:
     return newest_term(readings).site
 
 
-def switch(design: Design, to: str, lost: bool, readings: Readings) -> Operation:
-    """Return how a site comes to be in charge; ``lost``: without the other one. Raises RunError when it cannot."""
+def switch(
+    design: Design, to: str, lost: bool, readings: Readings, reached: Callable[[str], object] = str
+) -> Operation:
+    """Return how a site comes to be in charge; ``lost``: without the other one. Raises RunError when it cannot.
+
+    ``reached`` hears each milestone, again at every look.
+    """
     heard = {each: readings[each] for each in keepers(design) if sites.TERM in readings[each].facts}
     near = {each: reading for each, reading in heard.items() if design.spec.host(each.host).site == to}
     far = {each: reading for each, reading in heard.items() if each not in near}
@@ -44,13 +49,19 @@ def switch(design: Design, to: str, lost: bool, readings: Readings) -> Operation
         raise RunError("\n  ".join((f"{to} cannot take over without loss now:", *reasons)) + f"\n{way}")
     command = design.components[min(near).component].leading.begin_term
     assert command
+
+    def late(found: Readings) -> list[Member]:
+        for milestone in _milestones(found[min(near)], term):
+            reached(milestone)
+        return [each for each in near if not _serves(found[each], term)]
+
     promote = Task(
         min(near),
         command(term),
         what=f"term {term.number}: {to} takes over from {other}",
         why=_loss(near, to, other) if lost else f"{other} stops writing, {to} gets all of its log, then writes",
         interrupts=_CACHES if lost else f"writes wait for some seconds; {_CACHES}",
-        late=lambda found: [each for each in near if not _serves(found[each], term)],
+        late=late,
     )
     fence = (_fence(far, command(term), term, other),) if lost and far else ()
     return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
@@ -68,6 +79,12 @@ def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task
         interrupts=f"nobody can write until {term.site} has taken over",
         late=lambda found: [each for each in far if writes(found[each])],
     )
+
+
+def _milestones(reading: Reading, term: Term) -> Iterator[str]:
+    if reading.state is State.OK and reading.facts[sites.TERM] == str(term.number):
+        yield "new term agreed"
+        yield from (f"{layer} writable" for layer in reading.facts[sites.WRITING].split(", ") if layer)
 
 
 def _serves(reading: Reading, term: Term) -> bool:

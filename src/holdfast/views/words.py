@@ -25,7 +25,7 @@ def counted(number: int, noun: str) -> str:
 
 def plural(noun: str) -> str:
     """Return the plural of a regular English noun."""
-    return f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
+    return f"{noun[:-1]}ies" if noun.endswith("y") and not noun.endswith(("by", "ay", "ey")) else f"{noun}s"
 
 
 def listed(names: Sequence[str], limit: int = 6) -> str:

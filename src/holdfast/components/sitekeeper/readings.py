@@ -45,7 +45,7 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     # Only a warning: the site in charge must stay changeable without the other one.
     warning = late and f"the standby site is not ready: {late}"
-    return Reading(State.OK, "in charge" if own else "standby site", facts=facts, warning=warning)
+    return Reading(State.OK, "active host" if own else "standby host", facts=facts, warning=warning)
 
 
 def _lag(view: View, standby: Layers) -> Iterator[tuple[str, str]]:

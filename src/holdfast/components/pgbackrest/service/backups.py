@@ -38,8 +38,14 @@ PATIENCE = 10
 LATE_S = 600.0
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 # A database that is down, or only just being made, is no fault of the backups, and told of by others. Log that
-# arrives just now locks its place in the repository for a moment.
-NOT_OURS = ("unable to find primary cluster", "archive_mode must be enabled", "unable to acquire lock")
+# arrives just now locks its place in the repository for a moment. A new leader's control file names the old timeline
+# until its first checkpoint.
+NOT_OURS = (
+    "unable to find primary cluster",
+    "archive_mode must be enabled",
+    "unable to acquire lock",
+    "does not match pg_control timeline",
+)
 
 
 def run() -> None:
