@@ -70,8 +70,8 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         paths=paths,
         moments=moments_of(drill),
         points=points_of(drill),
-        # They are those of a failover within one site.
-        phases_s={} if drill.scenario.both_sites else dict(drill.seen.phases_s),
+        # A planned switch of sites has no election; the journals would show the way back.
+        phases_s={} if drill.scenario.both_sites and not drill.gone_s else dict(drill.seen.phases_s),
         old_side_acked_s=old_side_acked_s(drill),
         whole_after_s=drill.whole_after_s,
         by_hand=drill.maintenance.left
