@@ -38,7 +38,8 @@ def values_of(cluster: LabCluster) -> Mapping[str, str]:
 def opened_by(cluster: LabCluster, values: Mapping[str, str]) -> dict[str, bool]:
     """Return for each password and certificate, at each member that asks for it, whether it is let in."""
     design, found = cluster.design, {}
-    for member in design.members:
+    # Without PostgreSQL, the backup layer has members that run nothing.
+    for member in filter(design.parts.get, design.members):
         engine, address = design.components[member.component].name, design.spec.host(member.host).address
         for number, (name, script) in enumerate(_tries(engine, member, address)):
             shell = ("sh", "-c", f"({script}) >/dev/null 2>&1 && echo in")

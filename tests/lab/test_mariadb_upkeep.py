@@ -106,9 +106,11 @@ def test_an_update_reaches_the_processes_that_have_the_data(site: LabCluster) ->
 
 
 def test_a_host_is_exchanged_and_comes_back_for_a_dead_one(site: LabCluster, measured: Measured) -> None:
+    site.edit("kind: files", "kind: files, hosts: [a, b, c]")
     name_hosts(site, a=11, b=12, c=13, d=14)
     start_machines(site)
     assert len(site.lab.plan.machines) == 4
+    site.file.write_text(site.spec)
     site.inside("c", "touch", f"{FOLDER}/deleted")
     with meanwhile(site, UPLOADS) as uploads:
         name_hosts(site, b=12, c=13, d=14)

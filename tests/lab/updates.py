@@ -7,7 +7,7 @@ from lab.cluster import LabCluster
 # Arguments: a package, what is added to its version, and commands that change it.
 PUBLISH = r"""
 mkdir -p /srv/updates /srv/originals && cd /srv/originals
-ls "$1"_*.deb || apt-get download "$1"
+ls "$1"_*.deb || (apt-get update -q && apt-get download "$1")
 rm -rf tree && dpkg-deb --raw-extract "$1"_*.deb tree
 (cd tree && sed -i "s/^Version: .*/&$2/" DEBIAN/control && sh -ec "$3")
 dpkg-deb -Znone --build tree "/srv/updates/$1.deb"

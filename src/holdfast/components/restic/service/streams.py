@@ -4,7 +4,7 @@ import subprocess
 import time
 from collections.abc import Iterable
 
-from .notes import Data, settings
+from .notes import Data, alone, settings
 from .places import HURRIED, PATIENT, Failed, NotMadeError, asked, call, check_reachable, everything, ready, restic
 
 FULL = "full"
@@ -25,7 +25,9 @@ def keep(place: str, owner: str, what: str, name: str, words: Iterable[str], com
     try:
         restic(known, wait, *backup)
     except NotMadeError:
-        ready(known)
+        # Two that make a repository at once leave it with a key that does not fit.
+        with alone():
+            ready(known)
         restic(known, wait, *backup)
 
 
