@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from holdfast.model.member import Member
+from holdfast.model.parts import Unit
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
@@ -41,6 +42,8 @@ def opened_by(cluster: LabCluster, values: Mapping[str, str]) -> dict[str, bool]
     # Without PostgreSQL, the backup layer has members that run nothing.
     for member in filter(design.parts.get, design.members):
         engine, address = design.components[member.component].name, design.spec.host(member.host).address
+        if engine == "restic" and Unit("restic-door.socket") not in design.parts[member]:
+            continue
         for number, (name, script) in enumerate(_tries(engine, member, address)):
             shell = ("sh", "-c", f"({script}) >/dev/null 2>&1 && echo in")
             said = cluster.inside(member.host, *shell, stdin=values[name], check=False)
@@ -53,7 +56,7 @@ def all_replaced(machines: LabCluster, clone: LabCluster, measured: Measured) ->
     """What a clone's vault opens before the block, it opens afterwards with new values, and not with the old ones."""
     stolen = values_of(clone)
     doors = opened_by(machines, stolen)
-    assert [name for name, opened in doors.items() if not opened] == []
+    assert all(doors.values()), doors
     yield
     assert [name for name, opened in opened_by(machines, stolen).items() if opened] == []
     assert opened_by(machines, values_of(clone)) == doors

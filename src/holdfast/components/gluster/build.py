@@ -35,6 +35,8 @@ OPTIONS = {
     "server.ssl": "on",
     # Two of three must have a change, or nobody takes it.
     "cluster.quorum-type": "auto",
+    # What one round of healing has left waits for the next; by default for ten minutes.
+    "cluster.heal-timeout": "10",
     # So long all wait for a server that says nothing; the default is 42 s.
     "network.ping-timeout": "3",
     # Who closes a file knows that it is on the other servers. Programs for uploads ask for no more.

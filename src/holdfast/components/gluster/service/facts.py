@@ -37,13 +37,19 @@ def facts() -> Facts:
 
 def gluster(*words: str, timeout_s: float = 60.0) -> str:
     """Ask the engine. Raises Failed with its own words."""
-    try:
-        done = subprocess.run(["gluster", "--mode=script", *words], capture_output=True, text=True, timeout=timeout_s)
-    except subprocess.TimeoutExpired:
-        raise Failed(f"gluster {' '.join(words[:3])}: no answer within {timeout_s:.0f} s") from None
-    if done.returncode:
-        raise Failed(f"gluster {' '.join(words[:3])}: {(done.stderr or done.stdout).strip()}")
-    return done.stdout
+    argv, end = ["gluster", "--mode=script", *words], time.monotonic() + timeout_s
+    while True:
+        try:
+            done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s)
+        except subprocess.TimeoutExpired:
+            raise Failed(f"gluster {' '.join(words[:3])}: no answer within {timeout_s:.0f} s") from None
+        if not done.returncode:
+            return done.stdout
+        # A change locks all servers. That fails beside another change, and until a dead server is known to be dead.
+        said = (done.stderr or done.stdout).strip()
+        if time.monotonic() > end or not ("Another transaction" in said or "Locking failed" in said):
+            raise Failed(f"gluster {' '.join(words[:3])}: {said}")
+        time.sleep(2)
 
 
 def wait(until: Callable[[], bool], for_what: str, limit_s: float = 90.0) -> None:
