@@ -155,8 +155,9 @@ def shape(design: Design) -> dict[str, int]:
 
 
 @cache
-def base_shape() -> dict[str, int]:
-    return shape(designed(json.dumps(BASE)))
+def base_shape(*, with_acme: bool) -> dict[str, int]:
+    """The shape without a hostile text; any mail address brings the parts that fetch certificates."""
+    return shape(designed(written(("layers", "edge", "acme"), "me@a.example") if with_acme else json.dumps(BASE)))
 
 
 def test_every_place_is_found() -> None:
@@ -183,7 +184,7 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
         and "domains" not in path
         and path[-1] not in ("durability", "vip", "plain_http", "certificate", "heartbeat")
     ):
-        assert shape(design) == base_shape()
+        assert shape(design) == base_shape(with_acme=bool(text) and path[-1] == "acme")
 
 
 @pytest.mark.parametrize("text", SIGNS)
