@@ -1,6 +1,10 @@
 """How much a session bears of a computer whose processors are taken away, and what it judges then."""
 
+import statistics
+import subprocess
+import sys
 import time
+import timeit
 from dataclasses import dataclass
 
 import pytest
@@ -9,6 +13,9 @@ from benchmarks.steal import TOLERATED, StealMonitor
 # All has to end: for how long all tests together wait for processors, when at the latest a test begins a second time,
 # and how much earlier the long ones do (one of two minutes within 2400 s, one of ten seconds within 4600 s).
 WAIT_S, AGAIN_WITHIN_S, EARLIER = 480.0, 4800.0, 20.0
+# A piece of work that has nothing of ours in it, and what it takes on the computer of docs/measured.md (s).
+YARDSTICK, YARDSTICK_S = (sys.executable, "-I", "-S", "-c", "import asyncio, decimal, email.policy, unittest"), 0.06
+SLOW = 1.5
 
 
 class LossError(AssertionError):
@@ -48,3 +55,8 @@ UNJUDGED = pytest.StashKey[list[str]]()
 def patience() -> Patience:
     """Return the patience of a session that begins now."""
     return Patience(StealMonitor(WAIT_S), time.monotonic() + AGAIN_WITHIN_S)
+
+
+def slowness() -> float:
+    """Return how many times as long work takes here now. A computer can be three times as slow without any steal."""
+    return statistics.median(timeit.repeat(lambda: subprocess.run(YARDSTICK, check=True), number=1)) / YARDSTICK_S

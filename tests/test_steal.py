@@ -13,7 +13,7 @@ from benchmarks.steal import TOLERATED, WINDOW_S, StealMonitor, Ticks, share, ti
 import conftest as of_all
 from lab import conftest as of_labs
 from lab.figures import FIGURES, Measured
-from patience import PATIENCE, LateError, LossError, Patience
+from patience import PATIENCE, UNJUDGED, LateError, LossError, Patience
 
 # The first line of a real one (user, nice, system, idle, iowait, irq, softirq, steal, guest, guest_nice).
 STAT = "cpu  1161932 1873 455016 1227786 9124 0 31042 630677 0 0\n"
@@ -104,6 +104,17 @@ def test_who_is_late_is_excused_only_without_processors_and_at_last(
     assert Measured(item).excuses(error) is excused
     noted = [what for _, what, _ in item.config.stash.get(FIGURES, [])]
     assert [each.startswith("NOT JUDGED") for each in noted] == [True] * excused
+
+
+def test_computing_is_judged_on_a_computer_of_the_usual_speed_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    item = a_test(CALM, 1, 300.0)
+    monkeypatch.setattr("lab.figures.slowness", lambda: 1.2)
+    with pytest.raises(AssertionError):
+        Measured(item).computed_within(47.0, 40.0)
+    monkeypatch.setattr("lab.figures.slowness", lambda: 3.0)
+    Measured(item).computed_within(39.0, 40.0)
+    Measured(item).computed_within(47.0, 40.0)
+    assert item.stash[UNJUDGED] == ["this computer is 3.0 times as slow: 47 s, not 40"]
 
 
 def misses_a_bound(item: pytest.Item) -> None:

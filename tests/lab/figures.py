@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from holdfast.drills.numbers import rounded_up
-from patience import PATIENCE, UNJUDGED
+from patience import PATIENCE, SLOW, UNJUDGED, slowness
 
 Figure = tuple[str, str, str]
 FIGURES = pytest.StashKey[list[Figure]]()
@@ -37,18 +37,26 @@ class Measured:
             if not self.excuses(error):
                 raise
 
+    def computed_within(self, took_s: float, limit_s: float) -> None:
+        """Assert how long something took that is mostly computing; on a slow computer a miss is not judged."""
+        if took_s >= limit_s and (times := slowness()) > SLOW:
+            self._leave_unjudged(f"this computer is {times:.1f} times as slow", f"{took_s:.0f} s, not {limit_s:.0f}")
+            return
+        with self.in_time():
+            assert took_s < limit_s
+
     def excuses(self, error: AssertionError) -> bool:
         """Return whether a bound was missed without processors at the last attempt; that is noted then."""
         patience = self._item.config.stash[PATIENCE]
         if patience.judges(error, getattr(self._item, "execution_count", 1)):
             return False
-        taken, missed = (
-            f"up to {patience.steal.stolen_share():.0%} of the processors was taken away",
-            first_line(error),
-        )
-        self(f"NOT JUDGED, {taken}", missed)
-        self._item.stash.setdefault(UNJUDGED, []).append(f"{taken}: {missed}")
+        taken = f"up to {patience.steal.stolen_share():.0%} of the processors was taken away"
+        self._leave_unjudged(taken, first_line(error))
         return True
+
+    def _leave_unjudged(self, why: str, missed: str) -> None:
+        self(f"NOT JUDGED, {why}", missed)
+        self._item.stash.setdefault(UNJUDGED, []).append(f"{why}: {missed}")
 
 
 def first_line(error: AssertionError) -> str:

@@ -18,8 +18,7 @@ from lab.visitors import visitors
 pytestmark = pytest.mark.lab
 
 NAME = "new.example.org"
-# 20 s are the goal. A release now runs the migration before any server changes, and asks the database what it knows:
-# that took 33 s where two processors carry all three servers.
+# 20 s are the goal. The rest is for a computer that is busy, or somewhat slower.
 LIVE_WITHIN_S = 40.0
 # The folder of each example in `examples/`, and a line of it to change.
 EXAMPLES = [
@@ -71,12 +70,12 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
     source = roomy.folder / example / page
     source.write_text(source.read_text().replace(words, f"{words} still"))
     begun_s = time.monotonic()
-    roomy.holdfast("release", example, "-y")
+    said = roomy.holdfast("release", example, "-y").stderr
     took_s = time.monotonic() - begun_s
     measured("a changed line was live on all servers after (s)", took_s)
     assert f"{words} still" in visit(roomy, *post)
-    with measured.in_time():
-        assert took_s < LIVE_WITHIN_S
+    assert "pip install" not in said, "dependencies that have not changed are not built again"
+    measured.computed_within(took_s, LIVE_WITHIN_S)
 
     # What fails before the first server changes leaves all as it is.
     roomy.edit("before_release: ", "before_release: echo no such column && false && ")
