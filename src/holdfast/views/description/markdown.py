@@ -189,6 +189,7 @@ def _connections(design: Design) -> str:
     for (reason, port, protocol), pairs in sorted(found.items()):
         sources = listed(sorted({source or "everybody" for source, _ in pairs}))
         targets = listed(sorted({target for _, target in pairs}))
-        ports.setdefault((reason, sources, targets), []).append("" if protocol == "vrrp" else f"{port}/{protocol}")
+        shown = "VRRP" if protocol == "vrrp" else f"{port}/{protocol}"
+        ports.setdefault((reason, sources, targets), []).append(shown)
     lines = ((reason, ", ".join(own), sources, targets) for (reason, sources, targets), own in ports.items())
     return table(("Purpose", "Port", "From", "To"), lines)
