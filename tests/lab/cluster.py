@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -190,6 +191,12 @@ class LabCluster:
         self.power("off", host)
         shutil.rmtree(directory(self.lab.plan.name, host))
         self.holdfast("lab", "up")
+
+    def replace(self, host: str) -> str:
+        """Have an empty machine take the place of one in the cluster; return what the command said."""
+        self.rebuild(host)
+        key = re.findall(r"--host-key (SHA256:\S+)", self.holdfast("replace", host, "-y", expect=1).stderr)[0]
+        return self.holdfast("replace", host, "-y", "--host-key", key, timeout_s=900).stderr
 
     def mend(self) -> None:
         """Bring everything back to the first spec: power, files, services; a failed apply is begun again, once.

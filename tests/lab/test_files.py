@@ -1,7 +1,5 @@
 """Files of an application: deleted ones come back, also to an empty server."""
 
-import re
-
 import pytest
 
 from lab.cluster import LabCluster
@@ -39,9 +37,6 @@ def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabClu
     assert found() == after
     cluster.holdfast("backup", "run", "-y")
     # It keeps backups itself: the files come from the other one that does.
-    cluster.rebuild("c")
-    key = re.findall(r"--host-key (SHA256:\S+)", cluster.holdfast("replace", "c", "-y", expect=1).stderr)[0]
-    said = cluster.holdfast("replace", "c", "-y", "--host-key", key, timeout_s=400).stderr
-    assert "the files of app are those of" in said
+    assert "the files of app are those of" in cluster.replace("c")
     assert found() == after
     assert cluster.inside("c", "stat", "-c", "%U", f"{FOLDER}/second").strip() == "app"

@@ -9,7 +9,7 @@ from lab.figures import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-FOLDER = "/var/lib/app/uploads"
+FOLDER, COPY = "/var/lib/app/uploads", "/var/lib/files/uploads/app"
 # As programs for uploads do: a new file, then its name; nobody asks for more (fsync). Arguments: prefix, count.
 UPLOAD = f"""
 import os, sys, time
@@ -44,8 +44,8 @@ def upload(cluster: LabCluster, host: str, dies: str) -> tuple[int, float]:
 
 
 def test_no_upload_is_lost_when_a_server_dies(cluster: LabCluster, measured: Measured) -> None:
-    def found(host: str) -> set[str]:
-        return set(cluster.inside(host, "sh", "-c", f"cd {FOLDER} && sha256sum *").splitlines())
+    def found(host: str, folder: str = FOLDER) -> set[str]:
+        return set(cluster.inside(host, "sh", "-c", f"cd {folder} && sha256sum *").splitlines())
 
     cluster.edit("  app: {", "  uploads: {kind: files}\n  app: {files: [uploads], ")
     cluster.holdfast("apply", "-y", timeout_s=400)
@@ -63,5 +63,8 @@ def test_no_upload_is_lost_when_a_server_dies(cluster: LabCluster, measured: Mea
     cluster.ready()
     assert len(found("a")) >= own + every
     assert found("a") == found("b") == found("c")
+    cluster.replace("b")
+    cluster.ready()
+    assert found("b", COPY) == found("a"), "an empty server in the place of one has all files on its own disk"
     cluster.file.write_text(cluster.spec)
     cluster.holdfast("apply", "-y")

@@ -5,7 +5,6 @@ import subprocess
 import time
 from collections.abc import Iterable
 from pathlib import Path
-from uuid import UUID
 
 from .facts import Failed, facts, gluster, volume_info, wait
 
@@ -13,6 +12,7 @@ from .facts import Failed, facts, gluster, volume_info, wait
 # look like files that were deleted.
 MARK = "trusted.glusterfs.volume-id"
 STARTED = "1"
+HEALING = "cluster.self-heal-daemon"
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
 TRY_S, LIMIT_S = 15.0, 150.0
 
@@ -57,7 +57,7 @@ def reaches(hosts: Iterable[str]) -> bool:
     return connected >= set(hosts) - {facts().own}
 
 
-def copy_is_made() -> bool:
+def has_place() -> bool:
     """Tell whether there is a place for this server's copy."""
     try:
         return facts().own in keepers() and bool(os.getxattr(facts().copy, MARK))
@@ -65,31 +65,37 @@ def copy_is_made() -> bool:
         return False
 
 
+def copy_is_made() -> bool:
+    """Tell whether this server has a place for its copy, and the engine fills it."""
+    return has_place() and volume_info().get(HEALING) != "disable"
+
+
 def make_copy() -> None:
     """Have a new server get all files from the others, as soon as the volume is there. Raises Failed."""
     known = facts()
     wait(lambda: volume_info().get("status") == STARTED, "the volume of shared files is not there yet")
-    if copy_is_made():
-        return
-    if known.own in keepers():
-        Path(known.copy).mkdir(parents=True, exist_ok=True)
-        os.setxattr(known.copy, MARK, UUID(volume_info()["volume-id"]).bytes)
-        gluster("volume", "start", known.volume, "force")
-        gluster("volume", "heal", known.volume, "full")
-    else:
+    if not has_place():
         add_copy()
-    print("this server gets all shared files from the others")
+        print("this server gets all shared files from the others")
+    if not copy_is_made():
+        gluster("volume", "heal", known.volume, "enable")
 
 
 def add_copy() -> None:
-    """Give the volume one more copy, on this server. The engine fills it. Raises Failed."""
+    """Give the volume a new copy on this server, also in the place of a lost one. The engine fills it. Raises Failed.
+
+    Only for a new copy do the others note that it lacks everything. `heal full` would look through the empty one.
+    """
     known = facts()
     copy = Path(known.copy)
     wait(lambda: reaches(keepers()), "all servers that keep a copy must answer")
+    expel(known.own)
     if copy.exists() and any(copy.iterdir()):
         # From an earlier time in the cluster: it would bring back files that were deleted since.
         aside = copy.rename(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
         print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
+    # A healer that does not know the new copy yet throws away the note that it lacks everything (glusterfs#1240).
+    gluster("volume", "heal", known.volume, "disable")
     gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
 
 
