@@ -88,10 +88,10 @@ def test_a_standby_site_may_be_added_but_nothing_moved_or_removed() -> None:
     assert not keeps_sites(layout_of(design()), before)
 
 
-def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0) -> dict[Member, Reading]:
+def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count: int = 0) -> dict[Member, Reading]:
     """Return the readings of some hosts that hear only each other."""
     reports = {
-        each: Report(term.number, each == writer, False, each != writer, [], 100 - lag_s, {}) for each in hosts
+        each: Report(term.number, each == writer, False, each != writer, [], 100 - lag_s, {}, count) for each in hosts
     }
     view = View(100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()})
     answer = Output(0, f"100.0\n{json.dumps(asdict(view))}")
@@ -126,6 +126,26 @@ def test_a_lost_site_that_still_answers_is_stopped_first() -> None:
     assert (fence.member.host, promote.member.host) == ("a", "z")
     assert fence.late(seen(SOUTH, "a", "abc"))
     assert "until 1970-01-01 00:01:39.000 UTC" in promote.why
+
+
+def test_the_loss_is_counted_in_transactions_where_the_lost_site_still_answers() -> None:
+    north, south = seen(NORTH, "a", "abc", count=2300), seen(NORTH, "", "z", count=1000)
+    assert "north has up to 1,300 more transactions in database" in to_south(north | south, lost=True)[-1].why
+    assert "transactions" not in to_south(south, lost=True)[-1].why
+
+
+def test_the_archive_is_the_second_way_for_as_long_as_the_gap_shrinks() -> None:
+    writer = Report(2, True, False, False, [2, 9000], 0, {"forks": {"2": ["1", "0/100"]}, "oldest": 5000})
+    own, catch_up = replace(writer, writes=False, position=[2, 1000]), standby.CatchUp()
+    nearer, late_s = replace(own, position=[2, 2000]), standby.STALLED_S + 1
+    assert catch_up.goes_on(own, writer, 0.0)
+    assert catch_up.goes_on(nearer, writer, late_s)
+    # It moves on, but the writer has dropped more log meanwhile.
+    faster = replace(writer, details={**writer.details, "oldest": 8000})
+    assert not catch_up.goes_on(replace(own, position=[2, 3000]), faster, 2 * late_s)
+    assert not catch_up.goes_on(replace(own, position=[2, 8000]), faster, 2 * late_s), "it is copied anew"
+    assert catch_up.goes_on(own, writer, 3 * late_s), "the next cut begins anew"
+    assert not standby.CatchUp().goes_on(replace(own, position=[1, 1000]), writer, 0.0), "it needs a rewind"
 
 
 def test_health_is_that_of_the_site_in_charge() -> None:

@@ -116,6 +116,40 @@ def test_planned_switches_lose_nothing(cluster: LabCluster, measured: Measured) 
         assert not cluster.inside(host, "sh", "-c", f"ls -d {DATA}.* /var/lib/postgresql/evidence/*", check=False)
 
 
+def outrun(cluster: LabCluster) -> None:
+    """Have north's leader write so much that its slot is lost, and drop the log that south needs next."""
+    leader = cluster.leader("postgres")
+    needed = sql(cluster, leader, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+    settings = ("max_slot_wal_keep_size", "wal_keep_size")
+    cluster.inside(leader, "systemctl", "stop", "postgres-upkeep.timer")
+    sql(cluster, leader, "".join(f"ALTER SYSTEM SET {each} = '8MB';" for each in settings))
+    sql(cluster, leader, "SELECT pg_reload_conf(); CREATE TABLE IF NOT EXISTS filler (n int)")
+
+    def is_gone() -> bool:
+        sql(cluster, leader, "INSERT INTO filler SELECT generate_series(1, 200000); CHECKPOINT")
+        return needed not in sql(cluster, leader, "SELECT name FROM pg_ls_waldir()")
+
+    seconds_until(is_gone)
+    sql(cluster, leader, "".join(f"ALTER SYSTEM RESET {each};" for each in settings) + "SELECT pg_reload_conf()")
+    cluster.inside(leader, "systemctl", "start", "postgres-upkeep.timer")
+
+
+@pytest.mark.parametrize("way", ["archive", "copy"])
+def test_after_a_long_cut_the_standby_catches_up(cluster: LabCluster, measured: Measured, way: str) -> None:
+    """It is copied anew only when north's archive lacks the log, too."""
+    cluster.holdfast("backup", "run", "-y")
+    cluster.inside("z", "touch", f"{DATA}/not-copied")
+    with apart(cluster):
+        outrun(cluster)
+        for host in hosts_at(cluster, "north") if way == "copy" else ():
+            cluster.inside(host, "find", "/var/lib/pgbackrest", "-path", "*/archive/*", "-name", "*.zst", "-delete")
+    measured("south follows again after (s)", cluster.ready(FOLLOWS_S))
+    rows = "SELECT count(*) FROM filler"
+    assert sql(cluster, "z", rows) == sql(cluster, cluster.leader("postgres"), rows)
+    assert ("not-copied" in cluster.inside("z", "ls", DATA)) is (way == "archive")
+    cluster.inside("z", "rm", "-f", f"{DATA}/not-copied")
+
+
 def test_a_lost_site_costs_what_was_announced(cluster: LabCluster, measured: Measured) -> None:
     """North loses power among customers; south has all that the command says it has."""
     north = hosts_at(cluster, "north")
@@ -164,7 +198,7 @@ def test_equal_timelines_are_noticed_and_copied_anew(cluster: LabCluster) -> Non
         seconds_until(lambda: any(sql(cluster, host, timeline, check=False) for host in north))
         theirs = sql(cluster, cluster.leader("postgres"), f"CREATE TABLE only_north (); {timeline}")
         assert "without loss" in cluster.holdfast("site", "switch", "south", "-y", expect=1).stderr
-        switch(cluster, "south", "--lost", "north")
+        assert re.search(r"north has up to [1-9]\d* more transactions", switch(cluster, "south", "--lost", "north"))
         assert not any(sql(cluster, host, timeline, check=False) for host in north)
         assert sql(cluster, "z", f"CREATE TABLE only_south (); {timeline}") == theirs
     cluster.ready(FOLLOWS_S)

@@ -19,9 +19,10 @@ REPORTS = "/run/holdfast-site-reports"
 FRESH_S = 5.0
 # site-gate DELAY_S STOP_S COMMAND… runs a command while this site is in charge.
 GATE = "/usr/local/lib/holdfast/site-gate"
-# Facts in readings. `BEHIND` and `UNTIL` end with the name of a layer.
+# Facts in readings. `BEHIND`, `UNTIL` and `TRANSACTIONS` end with the name of a layer.
 TERM, SITE, WRITING, NOT_READY = "term", "site in charge", "layers that write", "not ready"
 AWAITED, BEHIND, UNTIL = "layers that do not write", "seconds behind of ", "complete until of "
+TRANSACTIONS = "transactions of "
 MALFORMED = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 
 
@@ -40,7 +41,8 @@ class Report:
 
     ``fenced``: it does not write, and cannot begin to by itself. ``follows``: it receives changes. ``position``:
     greater for whoever has more. ``until``: it has all that was written before this moment (Unix time; 0 when
-    unknown). ``details``: what only its engine understands.
+    unknown). ``details``: what only its engine understands. ``transactions``: counts those of applications that
+    wrote, and may count others; 0 when unknown.
     """
 
     term: int
@@ -50,6 +52,7 @@ class Report:
     position: list[int]
     until: float
     details: Mapping[str, Any]
+    transactions: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,8 @@ def read_report(data: Any) -> Report:
     """Return a report from JSON data. Raises one of `MALFORMED`."""
     writes, fenced, follows = (bool(data[key]) for key in ("writes", "fenced", "follows"))
     position = [int(each) for each in data["position"]]
-    return Report(int(data["term"]), writes, fenced, follows, position, float(data["until"]), dict(data["details"]))
+    rest = float(data["until"]), dict(data["details"]), int(data.get("transactions", 0))
+    return Report(int(data["term"]), writes, fenced, follows, position, *rest)
 
 
 def read_message(data: Any) -> Message:

@@ -59,7 +59,7 @@ def switch(
         min(near),
         command(term),
         what=f"term {term.number}: {to} takes over from {other}",
-        why=_loss(near, to, other) if lost else f"{other} stops writing, {to} gets all of its log, then writes",
+        why=_loss(near, far, to, other) if lost else f"{other} stops writing, {to} gets all of its log, then writes",
         interrupts=_CACHES if lost else f"writes wait for some seconds; {_CACHES}",
         late=late,
     )
@@ -104,14 +104,27 @@ def complete_until(readings: Readings) -> dict[str, datetime]:
     return {name.removeprefix(sites.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in found}
 
 
-def _loss(near: Readings, to: str, other: str) -> str:
+def _transactions(readings: Readings) -> dict[str, int]:
+    """Return by layer how many transactions a site has."""
+    facts = (each for reading in readings.values() for each in reading.facts.items())
+    found = sorted((int(text), name) for name, text in facts if name.startswith(sites.TRANSACTIONS))
+    return {name.removeprefix(sites.TRANSACTIONS): count for count, name in found}
+
+
+def _loss(near: Readings, far: Readings, to: str, other: str) -> str:
     known = complete_until(near) if in_charge(near) != to else {}
+    here, there = _transactions(near), _transactions(far)
     has = [
         f"{to} has {layer} until {until:%Y-%m-%d %H:%M:%S}.{until.microsecond // 1000:03} UTC, "
         f"{(datetime.now(UTC) - until).total_seconds():.0f} s ago. "
         for layer, until in known.items()
     ]
-    return "".join(has) + (
+    lacks = [
+        f"So far {other} has up to {max(there[layer] - here[layer], 0):,} more transactions in {layer}. "
+        for layer in known
+        if layer in here and layer in there
+    ]
+    return "".join(has + lacks) + (
         f"What only {other} has is lost. If {other} still runs where neither {to} nor this computer reaches it, "
         "both sites will write: make sure that it is off"
     )

@@ -77,7 +77,7 @@ def build(context: Context) -> tuple[Part, ...]:
             Unit("postgresql.service", running=False),
         ),
         Unit(names.unit, verify=_verification(context)),
-        *site_parts(context, scripts),
+        *site_parts(context, scripts, _archive(context)),
         *_upkeep(context),
         *_steps(context),
     )

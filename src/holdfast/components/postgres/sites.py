@@ -10,8 +10,9 @@ from holdfast.model.programs import digest, shared
 from holdfast.model.sites import REPORTS
 from holdfast.model.spec import Host
 from holdfast.model.templates import render
+from holdfast.model.terms import ArchiveTerms
 
-SITE_MODULES = ("heartbeat", "site", "standby")
+SITE_MODULES = ("far_archive", "heartbeat", "site", "standby")
 # Keeps the log for the other site on all members, so that it outlives a failover. A standby cluster has none.
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
 
@@ -28,7 +29,7 @@ def site_command(context: Context) -> str:
     return " ".join((*names.program("site"), f"{names.folder}/site.json")) if context.spec.sites else ""
 
 
-def site_parts(context: Context, programs: tuple[Part, ...]) -> tuple[Part, ...]:
+def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTerms | None) -> tuple[Part, ...]:
     """Return the service that follows the term; it restarts when its ``programs`` change."""
     if not context.spec.sites:
         return ()
@@ -40,6 +41,8 @@ def site_parts(context: Context, programs: tuple[Part, ...]) -> tuple[Part, ...]
         "near": [host.name for host in context.peers],
         "far": {host.name: host.address for host in far_peers(context)},
         "shared": [names.dynamic, names.restart],
+        "fetch": archive.fetch if archive else "",
+        "fetch_far": f"{site_command(context)} fetch %f %p" if archive else "",
     }
     service = render(
         __package__,

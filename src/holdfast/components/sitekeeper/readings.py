@@ -38,6 +38,7 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
         sites.NOT_READY: late,
         "standby ready": str(int(not late)),
         **dict(_lag(view, standby)),
+        **dict(_transactions(view, near)),
     }
     if own and not view.in_charge:
         reason = "serves nothing until most hosts of both sites confirm that this one is in charge"
@@ -53,6 +54,12 @@ def _lag(view: View, standby: Layers) -> Iterator[tuple[str, str]]:
         if until := max((each.until for each in view.reports(layer, hosts).values()), default=0.0):
             yield sites.UNTIL + layer, f"{until:.3f}"
             yield sites.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
+
+
+def _transactions(view: View, near: Layers) -> Iterator[tuple[str, str]]:
+    for layer, hosts in near.items():
+        if count := max((each.transactions for each in view.reports(layer, hosts).values()), default=0):
+            yield sites.TRANSACTIONS + layer, str(count)
 
 
 def _late(view: View, standby: Layers, files: Sequence[str]) -> Iterator[str]:

@@ -22,10 +22,10 @@ SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat
 \if :writes
     \if :made
     \else
-        CREATE TABLE public.holdfast_heartbeat (timeline bigint PRIMARY KEY, host text, at timestamptz);
+        CREATE TABLE public.holdfast_heartbeat (timeline bigint PRIMARY KEY, host text, at timestamptz, beats bigint);
     \endif
-    INSERT INTO public.holdfast_heartbeat VALUES (:timeline, :'host', now())
-        ON CONFLICT (timeline) DO UPDATE SET at = now();
+    INSERT INTO public.holdfast_heartbeat VALUES (:timeline, :'host', now(), 1)
+        ON CONFLICT (timeline) DO UPDATE SET at = now(), beats = holdfast_heartbeat.beats + 1;
 \endif
 -- Patroni makes a missing slot anew, but not one that has lost its log.
 SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
@@ -35,9 +35,16 @@ SELECT json_build_object(
     'lsn', CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - '0/0',
     'follows', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
     'until', extract(epoch FROM greatest(max(at), pg_last_xact_replay_timestamp())),
+    'transactions', pg_snapshot_xmax(pg_current_snapshot())::text::bigint
+        - (SELECT sum(beats)::bigint FROM public.holdfast_heartbeat),
     'authors', json_object_agg(timeline, host))
 FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :timelines) AS newest;
 """
+
+
+def start_of(segment: str, facts: Facts) -> int:
+    """Return the position in the log at which the segment with a name begins."""
+    return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
 
 def beat(facts: Facts, term: int) -> Report:
@@ -49,7 +56,6 @@ def beat(facts: Facts, term: int) -> Report:
     log = data / "pg_wal"
     names = sorted(each.name for each in log.iterdir())
     histories = [name for name in names if name.endswith(".history")][-TIMELINES:]
-    oldest = min(name[8:] for name in names if SEGMENT.fullmatch(name))
     details = {
         "system": found["system"],
         "authors": found["authors"] or {},
@@ -57,7 +63,7 @@ def beat(facts: Facts, term: int) -> Report:
         "forks": {
             str(int(name[:8], 16)): (log / name).read_text().splitlines()[-1].split()[:2] for name in histories
         },
-        "oldest": (int(oldest[:8], 16) << 32) + int(oldest[8:], 16) * facts.segment_mb * 2**20,
+        "oldest": min(start_of(name, facts) for name in names if SEGMENT.fullmatch(name)),
     }
-    position = [found["timeline"], found["lsn"]]
-    return Report(term, found["writes"], False, found["follows"], position, found["until"] or 0.0, details)
+    position, until, transactions = [found["timeline"], found["lsn"]], found["until"], found["transactions"]
+    return Report(term, found["writes"], False, found["follows"], position, until or 0.0, details, transactions or 0)

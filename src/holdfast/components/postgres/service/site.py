@@ -4,6 +4,7 @@
 run      keeps Patroni's ``standby_cluster`` as the term wants it, and reports to the other site
 prepare  before Patroni starts: waits until it is known which site is in charge, and fences this one if it is not
 clone    for Patroni: copies the data from the other site
+fetch NAME PATH   for PostgreSQL: gets a segment of the log that the other site has in its archive only
 """
 
 import json
@@ -13,18 +14,18 @@ import signal
 import sys
 import time
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from holdfast.model import sites
 from holdfast.model.dcs import DcsError
 from holdfast.model.sites import Report, View
 
-from . import standby
+from . import far_archive, standby
 from .api import Api, LateError, wait_until
 from .dcs import LEADER, dcs_of
 from .facts import Facts, read_facts
-from .heartbeat import SLOT, beat
+from .heartbeat import SEGMENT, SLOT, beat, start_of
 from .sessions import Failed, run, sql
 from .settings import STANDBY, Config, read, without
 from .switchover import LOOK_S, NOTHING, PID_LINE, STOP_S, noted, process
@@ -42,7 +43,11 @@ TROUBLE = (DcsError, Failed, LateError, OSError, *sites.MALFORMED)
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """This member. ``near``: those of its site. ``far``: the others' addresses. ``shared``: Patroni's settings."""
+    """This member. ``near``: those of its site. ``far``: the others' addresses. ``shared``: Patroni's settings.
+
+    ``fetch`` and ``fetch_far``: the command lines that get a segment from the archive of this site and of the other
+    one; "" without backups.
+    """
 
     facts: Facts
     layer: str
@@ -50,6 +55,9 @@ class Member:
     near: list[str]
     far: dict[str, str]
     shared: list[str]
+    fetch: str
+    fetch_far: str
+    catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
 def look() -> View:
@@ -70,7 +78,8 @@ def configure(member: Member, before: str, wanted: Config | None) -> None:
 
 def source(member: Member, host: str) -> Config:
     """Return the ``standby_cluster`` that follows a member of the other site."""
-    return FENCE | {"host": member.far[host], "port": member.facts.port}
+    second_way = {"restore_command": member.fetch_far} if member.fetch_far else {}
+    return FENCE | second_way | {"host": member.far[host], "port": member.facts.port}
 
 
 def step(member: Member, view: View, own: Report | None, waited_s: float) -> bool:
@@ -92,7 +101,7 @@ def step(member: Member, view: View, own: Report | None, waited_s: float) -> boo
     if not own or own.writes:
         return False
     if writer := standby.writer(view.term, far):
-        if can_follow(facts, own, far[writer]):
+        if can_follow(member, own, far[writer]):
             configure(member, config, source(member, writer) | {"primary_slot_name": SLOT})
             if not own.follows and standby.has_diverged(own, far[writer]):
                 have_rewound(facts)
@@ -126,8 +135,9 @@ def stop_cleanly(facts: Facts) -> None:
         print("the leader has stopped cleanly")
 
 
-def can_follow(facts: Facts, own: Report, writer: Report) -> bool:
-    """Tell whether these data can follow a writer, if need be after a rewind; put them aside if not."""
+def can_follow(member: Member, own: Report, writer: Report) -> bool:
+    """Tell whether these data can follow a writer, if need be by its archive or a rewind; put them aside if not."""
+    facts = member.facts
     outdated = Path(f"{facts.data}.outdated")
     if own.details["system"] != writer.details["system"]:
         raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
@@ -135,7 +145,8 @@ def can_follow(facts: Facts, own: Report, writer: Report) -> bool:
     if timeline := standby.collision(own, writer):
         put_aside(facts, diverged, f"both sites have written a timeline {timeline}")
         return False
-    if standby.is_cut_off(own, writer):
+    catches_up = member.fetch_far and member.catch_up.goes_on(own, writer, time.monotonic())
+    if standby.is_cut_off(own, writer) and not catches_up:
         shutil.rmtree(outdated, ignore_errors=True)
         # On another timeline they may have commits that nobody else has.
         kept = outdated if own.position[0] == writer.position[0] else diverged
@@ -164,8 +175,8 @@ def put_aside(facts: Facts, kept: Path, why: str) -> None:
     print(f"the data are copied anew, as {why}; the old ones are in {kept}")
 
 
-def attend(member: Member, view: View, waited_s: float) -> None:
-    """Look at this member, take one step, and report. Raises one of `TROUBLE`."""
+def attend(member: Member, view: View, waited_s: float) -> bool:
+    """Look at this member, take one step, and report; return whether it writes. Raises one of `TROUBLE`."""
     own, path = None, Path(sites.REPORTS, member.layer, "report.json")
     with suppress(Failed, OSError):
         own = beat(member.facts, view.term.number)
@@ -181,11 +192,12 @@ def attend(member: Member, view: View, waited_s: float) -> None:
             path.with_suffix(".new").replace(path)
         else:
             path.unlink(missing_ok=True)
+    return bool(own and own.writes)
 
 
 def keep(member: Member) -> None:
     """Attend to this member for ever."""
-    term, since, due, said = None, 0.0, 0.0, ""
+    term, since, due, said, offered = None, 0.0, 0.0, "", False
     while True:
         now = time.monotonic()
         try:
@@ -196,7 +208,9 @@ def keep(member: Member) -> None:
             hurry = now - since < HURRY_S and not standby.writer(view.term, view.reports(member.layer, writing))
             if hurry or now >= due:
                 due = now + REST_S - STEP_S / 2
-                attend(member, view, now - since)
+                if attend(member, view, now - since) and member.fetch and not offered:
+                    far_archive.offer(member.facts, member.fetch)
+                    offered = True
                 said = ""
         except TROUBLE as error:
             if said != str(error):
@@ -222,20 +236,34 @@ def clone(member: Member) -> None:
     while (view := look()).term.site != member.site:
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, dcs_of(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
-            role = next(each for each in read([facts.roles])["roles"] if each["name"] == "replicator")
-            server = f"host={member.far[writer]} port={facts.port} user=replicator connect_timeout=10"
-            tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
-            argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", f"{server} {tls}"]
-            os.execve(argv[0], argv, {"PGPASSWORD": role["password"]})  # noqa: S606
+            session, environment = far_archive.login(facts, member.far[writer], "replicator")
+            argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
+            os.execve(argv[0], argv, environment)  # noqa: S606
         time.sleep(REST_S)
     raise Failed("this site is in charge: its members copy from their own leader")
 
 
-def main(facts: str, settings: str, verb: str) -> None:
+def fetch(member: Member, name: str, path: Path) -> bool:
+    """Get a segment that the other site's writer cannot stream any more; return whether it is one.
+
+    A switch waits for the answer, so all else is refused without a question. Raises one of `TROUBLE`.
+    """
+    view = look()
+    far = view.reports(member.layer, member.far)
+    writer = standby.writer(view.term, far)
+    if not writer or not SEGMENT.fullmatch(name) or start_of(name, member.facts) >= far[writer].details["oldest"]:
+        return False
+    far_archive.fetch(member.facts, member.far[writer], name, path)
+    return True
+
+
+def main(facts: str, settings: str, verb: str, *words: str) -> None:
     """Do what the words ask for."""
     member = Member(read_facts(facts), **read([settings]))
     if verb == "prepare":
         wait_until("this host knows which site is in charge", lambda: is_prepared(member), PATIENCE_S)
+    elif verb == "fetch":
+        sys.exit(not fetch(member, words[0], Path(words[1])))
     else:
         {"run": keep, "clone": clone}[verb](member)
 

@@ -2,10 +2,13 @@
 """What a database does at two sites: pure rules. `tests/test_sites_model.py` checks them in every order of events."""
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 
 from holdfast.model.sites import Report, Term
 
 Reports = Mapping[str, Report]
+# For so long a member may come no nearer to the log that it could stream. An archive keeps it waiting for 30 s first.
+STALLED_S = 120.0
 
 
 def may_write(term: Term, near: Collection[str], far: Collection[str], reports: Reports) -> bool:
@@ -61,3 +64,24 @@ def has_diverged(own: Report, other: Report) -> bool:
             return lsn > (int(high, 16) << 32) + int(low, 16)
         later = min(int(parent), later - 1)
     return later < timeline
+
+
+@dataclass(slots=True)
+class CatchUp:
+    """How a member that is cut off gets on with the writer's archive: its smallest gap so far, and since when (s)."""
+
+    gap_bytes: int = 0
+    since_s: float = 0.0
+
+    def goes_on(self, own: Report, writer: Report, now_s: float) -> bool:
+        """Note how a member is now; tell whether it needs the archive, and may still get there with it.
+
+        Not if it needs a rewind: the log before the fork is not in that archive, and without it no server opens.
+        """
+        gap_bytes = int(writer.details["oldest"]) - own.position[1]
+        if gap_bytes <= 0 or has_diverged(own, writer):
+            self.gap_bytes = 0
+            return False
+        if not self.gap_bytes or gap_bytes < self.gap_bytes:
+            self.gap_bytes, self.since_s = gap_bytes, now_s
+        return now_s - self.since_s <= STALLED_S
