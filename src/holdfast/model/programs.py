@@ -16,9 +16,10 @@ from holdfast.model.watch import Probe
 
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"
+# Options, not variables: engines that a program starts would inherit PYTHONSAFEPATH, and some have Python scripts.
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-PYTHONPATH={library} PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE=1 exec /usr/bin/python3 -m {start}"$@"
+PYTHONPATH={library} exec /usr/bin/python3 -P -B -m {start}"$@"
 """
 
 
