@@ -14,7 +14,7 @@ from benchmarks.steal import TOLERATED, StealMonitor
 # and how much earlier the long ones do (one of two minutes within 2400 s, one of ten seconds within 4600 s).
 WAIT_S, AGAIN_WITHIN_S, EARLIER = 480.0, 4800.0, 20.0
 # A piece of work that has nothing of ours in it, and what it takes on the computer of docs/measured.md (s).
-YARDSTICK, YARDSTICK_S = (sys.executable, "-I", "-S", "-c", "import asyncio, decimal, email.policy, unittest"), 0.06
+YARDSTICK, YARDSTICK_S = (sys.executable, "-I", "-S", "-c", "import asyncio, decimal, email.policy, unittest"), 0.085
 SLOW = 1.5
 
 
