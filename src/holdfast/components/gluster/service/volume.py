@@ -15,6 +15,8 @@ STARTED = "1"
 HEALING = "cluster.self-heal-daemon"
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
 TRY_S, LIMIT_S = 15.0, 150.0
+# Longer than a dead server holds the folder up.
+ANSWER_S = 10.0
 
 
 def volume_is_made() -> bool:
@@ -94,9 +96,17 @@ def add_copy() -> None:
         # From an earlier time in the cluster: it would bring back files that were deleted since.
         aside = copy.rename(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
         print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
-    # A healer that does not know the new copy yet throws away the note that it lacks everything (glusterfs#1240).
-    gluster("volume", "heal", known.volume, "disable")
+    pause_healing()
     gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
+
+
+def pause_healing() -> None:
+    """Stop the healers until `make_copy`: they drop the notes about a copy that they do not know. Raises Failed.
+
+    A new copy would stay empty (glusterfs#1240). One that gets the number of a dead one would lack the content of all
+    files that the dead one has missed.
+    """
+    gluster("volume", "heal", facts().volume, "disable")
 
 
 def expel(host: str) -> None:
@@ -104,12 +114,21 @@ def expel(host: str) -> None:
     known, hosts = facts(), keepers()
     if host in hosts:
         copy = f"{host}:{known.copy}"
+        pause_healing()
         gluster("volume", "remove-brick", known.volume, "replica", str(len(hosts) - 1), copy, "force")
 
 
 def is_mounted() -> bool:
-    """Tell whether the folder is there, and enough servers answer for it."""
-    return os.path.ismount(facts().mounted)
+    """Tell whether the folder is there, and enough servers answer for it.
+
+    Another process looks: a client that has never reached a server leaves whoever asks waiting for ever.
+    """
+    looking = subprocess.Popen(["mountpoint", "--quiet", facts().mounted])
+    try:
+        return not looking.wait(ANSWER_S)
+    except subprocess.TimeoutExpired:
+        looking.kill()
+        return False
 
 
 def mount(unit: str) -> None:
