@@ -59,3 +59,4 @@ def test_no_upload_is_lost_with_the_host_of_the_writer(cluster: LabCluster, meas
     assert shown(writer) == acknowledged
     cluster.file.write_text(cluster.spec)
     cluster.holdfast("apply", "-y")
+    cluster.ready()

@@ -283,6 +283,8 @@ def remove(ledger: Data, paths: list[str], units: list[str]) -> None:
     """Stop units and remove files that are Holdfast's, no longer wanted, and as Holdfast wrote them."""
     for name in units:
         run(["systemctl", "disable", "--now", "--quiet", "--", name], 90)
+        # One that ended badly would count as failed until the next boot.
+        run(["systemctl", "reset-failed", "--", name])
         ledger["units"].pop(name, None)
         say(event="done", key=f"unit:{name}")
     for path in paths:
