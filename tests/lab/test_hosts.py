@@ -144,3 +144,24 @@ def test_hosts_come_and_go_while_customers_order(tmp_path: Path, measured: Measu
         apply(cluster)
         for change in (exchange_two, drop_dead_leader, change_address_and_name, remove_and_return):
             change(cluster, measured)
+
+
+def test_backups_logs_and_metrics_move_with_their_host(tmp_path: Path, measured: Measured) -> None:
+    """One of their two places leaves."""
+    places = "\n  backup: {to: [{hosts: [b, c]}]}\n  logs: {hosts: [b, c]}\n  metrics: {hosts: [b, c]}"
+    with lab_cluster(tmp_path, spec_of("places", "10.85.1").replace("cache: {}", f"cache: {{}}{places}")) as cluster:
+        apply(cluster)
+        cluster.holdfast("backup", "run", "-y")
+        cluster.inside("b", "systemd-cat", "-t", "trial", "echo", "farewell")
+        name_hosts(cluster, a=11, b=12, c=13, d=14)
+        start_machines(cluster)
+        assert len(cluster.lab.plan.machines) == 4
+        cluster.file.write_text(cluster.file.read_text().replace("[b, c]", "[c, d]"))
+        name_hosts(cluster, a=11, c=13, d=14)
+        with customers_of(cluster) as customers:
+            apply(cluster)
+        assert_served(customers, measured, "places move")
+        assert_cleared(cluster, "b")
+        assert [each["host"] for each in cluster.data("logs", "farewell")["lines"]] == ["b"]
+        cluster.holdfast("backup", "run", "-y")
+        cluster.holdfast("backup", "prove", "-y", timeout_s=APPLY_S)

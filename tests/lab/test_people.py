@@ -18,7 +18,7 @@ from lab.figures import Measured
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 JOINED_WITHIN_S, COMMAND_S = 300.0, 1500.0
-SHOP = spec_of("people", "10.86.0").replace("  cache: {}", "  cache: {}\n  backup: {}")
+SHOP = spec_of("people", "10.86.0").replace("  cache: {}", "  cache: {}\n  backup: {}\n  logs: {}\n  metrics: {}")
 
 
 @pytest.fixture
