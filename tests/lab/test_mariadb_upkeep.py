@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from holdfast.components.gluster.build import PROGRAM
 from lab.cluster import LabCluster, own_cluster
 from lab.credentials import all_replaced
 from lab.figures import Measured
@@ -126,5 +127,6 @@ def test_a_host_is_exchanged_and_comes_back_for_a_dead_one(site: LabCluster, mea
     assert [line for line in uploads if not line.isdigit()] == []
     assert marks(site, *site.hosts) == {newest}
     for host in site.hosts:
-        assert set(site.inside(host, "grep", "-rh", "", COPY).split()) >= set(uploads)
+        missing = set(uploads).difference(site.inside(host, "grep", "-rh", "", COPY).split())
+        assert not missing, (host, uploads[-1], [site.inside(each, PROGRAM, "status") for each in site.hosts])
         assert "deleted" not in site.inside(host, "ls", COPY)

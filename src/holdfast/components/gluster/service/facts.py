@@ -9,6 +9,9 @@ from pathlib import Path
 
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
+# A change needs all servers. It fails beside another change, until a dead server is known to be dead, and until the
+# others have dialled a new one.
+PASSING = ("Another transaction", "Locking failed", "not connected")
 
 
 class Failed(Exception):
@@ -45,9 +48,8 @@ def gluster(*words: str, timeout_s: float = 60.0) -> str:
             raise Failed(f"gluster {' '.join(words[:3])}: no answer within {timeout_s:.0f} s") from None
         if not done.returncode:
             return done.stdout
-        # A change locks all servers. That fails beside another change, and until a dead server is known to be dead.
         said = (done.stderr or done.stdout).strip()
-        if time.monotonic() > end or not ("Another transaction" in said or "Locking failed" in said):
+        if time.monotonic() > end or not any(words in said for words in PASSING):
             raise Failed(f"gluster {' '.join(words[:3])}: {said}")
         time.sleep(2)
 
