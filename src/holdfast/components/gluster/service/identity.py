@@ -37,7 +37,8 @@ def reload(pid: int) -> None:
     """Start the managing daemon anew, which reads its peers only once. Files are served meanwhile. Raises Failed."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
-    os.kill(pid, signal.SIGTERM)
+    # Asked to end, it sometimes crashes, and systemd then stops the process that serves the files, too.
+    os.kill(pid, signal.SIGKILL)
     wait(lambda: not process.exists(), "glusterd does not end", limit_s=30)
     identify()
     if subprocess.run(argv, check=False).returncode:
