@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from holdfast import __version__
+from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
 from lab.cluster import ROOT, LabCluster, spec_of
 from lab.figures import Measured
@@ -36,13 +37,16 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
 
 
 def invocations(cluster: LabCluster) -> dict[tuple[str, str], str]:
-    """Return, by member and service, the id that systemd renews at each start; "" for one that never ran."""
+    """Return, by member and service, the id that systemd renews at each start; "" for one that never ran.
+
+    The address stays while its watcher restarts, so a plan names that as a reload.
+    """
     show = ("systemctl", "show", "--value", "--property=InvocationID")
     return {
         (member.name, part.name): cluster.inside(member.host, *show, part.name).strip()
         for member, parts in cluster.design.parts.items()
         for part in parts
-        if isinstance(part, Unit) and part.running and part.name.endswith(".service")
+        if isinstance(part, Unit) and part.running and part.name.endswith(".service") and part.name != WATCH_UNIT
     }
 
 
