@@ -127,6 +127,13 @@ def test_status_says_when_files_are_not_whole(reached: tuple[bool, ...], state: 
     assert reading.reason.startswith(why)
 
 
+@pytest.mark.parametrize("waiting", [0, 11])
+def test_status_says_when_a_change_of_hosts_has_left_healing_paused(waiting: int) -> None:
+    answer = {"mounted": True, "copies": dict.fromkeys("abc", True), "waiting": waiting, "paused": True}
+    reading = read_folder(Output(0, json.dumps(answer)), own="a")
+    assert (reading.reason or reading.warning).endswith("run holdfast apply")
+
+
 @pytest.fixture
 def place(tmp_path: Path) -> Path:
     """Where an application has its files, and the shared folder."""

@@ -4,8 +4,10 @@ import subprocess
 
 import pytest
 
-from lab.cluster import LabCluster
+from holdfast.components.gluster.build import VOLUMES
+from lab.cluster import LabCluster, own_cluster
 from lab.figures import Measured
+from lab.test_hosts import apply, name_hosts, start_machines
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -24,6 +26,13 @@ for number in range(int(sys.argv[2])):
 """
 UPLOADS = 1000
 WAIT_S = 8.0
+SPEC = """\
+name: folder
+hosts: {a: 10.86.2.11, b: 10.86.2.12, c: 10.86.2.13}
+layers:
+  app: {source: well, command: python3 well.py, files: [uploads]}
+  uploads: {kind: files}
+"""
 
 
 def upload(cluster: LabCluster, host: str, dies: str) -> tuple[int, float]:
@@ -68,3 +77,24 @@ def test_no_upload_is_lost_when_a_server_dies(cluster: LabCluster, measured: Mea
     assert found("b", COPY) == found("a"), "an empty server in the place of one has all files on its own disk"
     cluster.file.write_text(cluster.spec)
     cluster.holdfast("apply", "-y")
+
+
+def test_a_cancelled_change_of_hosts_leaves_no_file_empty_on_the_next_one(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    """The copy on e gets the number that the one on d had, and the files that d has missed still name it."""
+    with own_cluster(tmp_path_factory, "folder", SPEC, "well") as site:
+        site.holdfast("apply", "-y", timeout_s=400)
+        name_hosts(site, b=12, c=13, d=14)
+        start_machines(site)
+        with site.running("apply", "-y") as change:
+            while "hostname=d" not in site.inside("b", "sh", "-c", f"cat {VOLUMES}/uploads/bricks/*"):
+                assert change.poll() is None, change.communicate()[1]
+        site.power("off", "d")
+        site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "20")
+        name_hosts(site, a=11, b=12, c=13)
+        apply(site, "--without", "d")
+        name_hosts(site, b=12, c=13, e=15)
+        start_machines(site)
+        apply(site)
+        assert site.inside("e", "find", COPY, "-type", "f", "-printf", "%s\\n").split() == ["100000"] * 20

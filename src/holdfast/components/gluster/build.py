@@ -19,11 +19,13 @@ FIRST_PORT, LAST_PORT = 24010, 24013
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 UNITS = "/etc/systemd/system"
 FACTS = "/etc/glusterfs/holdfast.json"
-PACKAGE, MODULES = "gluster_tool", ("__init__", "__main__", "facts", "identity", "status", "volume")
+PACKAGE, MODULES = "gluster_tool", ("__init__", "__main__", "facts", "healing", "identity", "status", "volume")
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
 COPIES = "/var/lib/files"
 VOLUMES = "/var/lib/glusterd/vols"
+# The engine runs it on every server when the volume has got a new copy.
+HOOK = "/var/lib/glusterd/hooks/1/add-brick/post/S50holdfast"
 SERVERS = "/etc/glusterfs/holdfast-servers.env"
 PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
@@ -115,6 +117,7 @@ def _server() -> Iterator[Part]:
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
     drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM)
     yield File(f"{UNITS}/{SERVER}.d/holdfast.conf", drop_in, unit=SERVER, effect=Effect.RESTART)
+    yield File(HOOK, f"#!/bin/sh\nexec {PROGRAM} reindex\n", mode=0o755)
     yield Unit(SERVER)
 
 

@@ -6,6 +6,7 @@ from holdfast.model.watch import Output, Reading, State
 
 # So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
 MAJORITY = 2
+PAUSED = "no copy gets the files that it missed until a change of hosts is finished: run holdfast apply"
 
 
 def read_folder(output: Output, own: str) -> Reading:
@@ -23,8 +24,9 @@ def read_folder(output: Output, own: str) -> Reading:
         return Reading(State.DOWN, reason=why, facts=facts)
     if own and own not in near:
         return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
+    paused = PAUSED if answer.get("paused") else ""
     if waiting and not far:
-        why = f"{waiting} files are being copied to a server that was away"
+        why = paused or f"{waiting} files are being copied to a server that was away"
         return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
     missing = f"the copy on {far[0]} is out of reach: without one more, nobody can read or write files" if far else ""
-    return Reading(State.OK, facts=facts, warning=missing)
+    return Reading(State.OK, facts=facts, warning=missing or paused)

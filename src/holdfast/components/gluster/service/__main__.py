@@ -5,6 +5,7 @@ gluster-tool reload PID             have the running engine learn which servers 
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
 gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
 gluster-tool expel HOST             take the copy of a host out of the volume
+gluster-tool reindex                after a copy was added: have the healer look at all files that another copy lacks
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
 gluster-tool status                 how the folder is here, as JSON
@@ -12,8 +13,10 @@ gluster-tool status                 how the folder is here, as JSON
 
 import json
 import sys
+from pathlib import Path
 
-from .facts import Failed
+from .facts import Failed, facts
+from .healing import reindex
 from .identity import identify, reload
 from .status import status
 from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
@@ -37,6 +40,8 @@ def main(*words: str) -> None:
                 sys.exit(not copy_is_made())
             case ("expel", host):
                 expel(host)
+            case ("reindex",):
+                reindex(Path(facts().copy))
             case ("mount", unit):
                 mount(unit)
             case ("folder", unit, path, number):

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 from .facts import Facts, facts
+from .healing import is_paused, noted
 
 CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
 
@@ -19,7 +20,8 @@ def status() -> dict[str, object]:
     if known.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}
     copies = reached(known)
-    return {"mounted": True, "copies": copies, "waiting": noted(Path(known.copy)) if known.own in copies else 0}
+    waiting = noted(Path(known.copy)) if known.own in copies else 0
+    return {"mounted": True, "copies": copies, "waiting": waiting, "paused": is_paused()}
 
 
 def reached(known: Facts) -> dict[str, bool]:
@@ -31,8 +33,3 @@ def reached(known: Facts) -> dict[str, bool]:
         }
     except OSError:
         return {}
-
-
-def noted(copy: Path) -> int:
-    """Return how many entries a copy has noted that others lack. One name there is the engine's own."""
-    return sum(not each.name.startswith("xattrop") for each in (copy / ".glusterfs/indices/xattrop").iterdir())

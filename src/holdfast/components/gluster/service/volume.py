@@ -6,13 +6,13 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
+from . import healing
 from .facts import Failed, facts, gluster, volume_info, wait
 
 # By this attribute the engine knows the place of a copy. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
 MARK = "trusted.glusterfs.volume-id"
 STARTED = "1"
-HEALING = "cluster.self-heal-daemon"
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
 TRY_S, LIMIT_S = 15.0, 150.0
 # Longer than a dead server holds the folder up.
@@ -69,18 +69,17 @@ def has_place() -> bool:
 
 def copy_is_made() -> bool:
     """Tell whether this server has a place for its copy, and the engine fills it."""
-    return has_place() and volume_info().get(HEALING) != "disable"
+    return has_place() and not healing.is_paused()
 
 
 def make_copy() -> None:
     """Have a new server get all files from the others, as soon as the volume is there. Raises Failed."""
-    known = facts()
     wait(lambda: volume_info().get("status") == STARTED, "the volume of shared files is not there yet")
     if not has_place():
         add_copy()
         print("this server gets all shared files from the others")
     if not copy_is_made():
-        gluster("volume", "heal", known.volume, "enable")
+        healing.resume()
 
 
 def add_copy() -> None:
@@ -90,23 +89,16 @@ def add_copy() -> None:
     """
     known = facts()
     copy = Path(known.copy)
+    if keepers() == {known.own}:
+        raise Failed(f"{copy} was the only copy of the shared files, and it is gone: mount its disk again")
     wait(lambda: reaches(keepers()), "all servers that keep a copy must answer")
     expel(known.own)
     if copy.exists() and any(copy.iterdir()):
         # From an earlier time in the cluster: it would bring back files that were deleted since.
         aside = copy.rename(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
         print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
-    pause_healing()
+    healing.pause()
     gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
-
-
-def pause_healing() -> None:
-    """Stop the healers until `make_copy`: they drop the notes about a copy that they do not know. Raises Failed.
-
-    A new copy would stay empty (glusterfs#1240). One that gets the number of a dead one would lack the content of all
-    files that the dead one has missed.
-    """
-    gluster("volume", "heal", facts().volume, "disable")
 
 
 def expel(host: str) -> None:
@@ -114,7 +106,7 @@ def expel(host: str) -> None:
     known, hosts = facts(), keepers()
     if host in hosts:
         copy = f"{host}:{known.copy}"
-        pause_healing()
+        healing.pause()
         gluster("volume", "remove-brick", known.volume, "replica", str(len(hosts) - 1), copy, "force")
 
 
