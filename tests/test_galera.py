@@ -20,7 +20,7 @@ from holdfast.components.galera.service.decision import (
     newest,
     read_note,
 )
-from holdfast.components.galera.service.roles import View, role_of, should_claim, view_of
+from holdfast.components.galera.service.roles import View, role_of, should_claim, view_of, why_stuck
 from holdfast.model.watch import Output, State
 
 ORDER = ("a", "b", "c")
@@ -244,6 +244,20 @@ def test_a_writer_is_gone_when_the_cluster_has_no_such_member() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "4"}
     assert not should_claim(view_of(status, ["c", "a"], "a"))
     assert should_claim(view_of(status, ["c", "b"], "a"))
+
+
+@pytest.mark.parametrize(
+    ("status", "others", "anew"),
+    [
+        ("non-Primary", [RUNS, RUNS], False),
+        ("non-Primary", [BUSY, None], False),
+        ("non-Primary", [READY, None], True),
+        ("Disconnected", [RUNS, RUNS], True),
+        ("Disconnected", [READY, BUSY], True),
+    ],
+)
+def test_a_server_starts_anew_only_if_waiting_would_never_end(status: str, others: list[object], anew: bool) -> None:
+    assert bool(why_stuck(view_of({"wsrep_cluster_status": status}, [], ""), others)) is anew
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.names import tool
+from holdfast.components.galera.names import STATUS_UNIT, tool
 from lab.cluster import IGNORED, LabCluster, lab_cluster
 from lab.figures import Measured
 from lab.test_drills import played
@@ -150,6 +150,21 @@ def test_forcing_names_what_is_lost_and_the_member_given_up_gets_a_copy(database
     database.power("on", "c")
     database.ready()
     assert marks(database, *database.hosts) == {newest}
+
+
+def test_a_member_that_is_voted_out_for_other_data_comes_back_with_a_copy(database: LabCluster) -> None:
+    """Its server goes on running outside the cluster, as it does after a transfer that failed."""
+    first = writer(database)
+    odd = next(host for host in database.hosts if host != first)
+    mark(database, first)
+    sql(database, odd, "SET wsrep_sync_wait = 1; SELECT 1; SET wsrep_on = OFF; DELETE FROM holdfast_drill.mark")
+    sql(database, first, "UPDATE holdfast_drill.mark SET id = 7")
+    until_s = time.monotonic() + STARTED_S
+    while "has left the cluster" not in database.inside(odd, "journalctl", "--boot", f"--unit={STATUS_UNIT}"):
+        assert time.monotonic() < until_s, "nobody has noticed"
+        time.sleep(1)
+    database.ready()
+    assert marks(database, *database.hosts) == {"7\n"}
 
 
 @pytest.mark.parametrize("drill", DRILLS)

@@ -8,6 +8,8 @@ that is cut off can neither change it nor serve. So no two of them ever agree on
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from .decision import READY, RUNS
+
 WRITER, REPLICA = "writer", "replica"
 # States of a member (`wsrep_local_state`): it gives a copy to another one, or has all changes.
 DONOR, SYNCED = 2, 4
@@ -15,7 +17,10 @@ DONOR, SYNCED = 2, 4
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody)."""
+    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody).
+
+    ``has_left``: it gave up its place, after a transfer that failed or because its data differ. It never tries again.
+    """
 
     primary: bool
     ready: bool
@@ -25,6 +30,7 @@ class View:
     position: int
     writer: str = ""
     read_only: bool = False
+    has_left: bool = False
 
     @property
     def serves(self) -> bool:
@@ -43,6 +49,7 @@ def view_of(status: Mapping[str, str], members: Sequence[str], writer: str) -> V
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
         read_only=status.get("read_only") == "ON",
+        has_left=status.get("wsrep_cluster_status") == "Disconnected",
     )
 
 
@@ -61,3 +68,10 @@ def archivist(members: Sequence[str], writer: str) -> str:
 def should_claim(view: View) -> bool:
     """Tell whether a member asks to become the writer: that one has left. The first to be heard is the next."""
     return view.serves and view.writer not in view.members
+
+
+def why_stuck(view: View, others: Sequence[object]) -> str:
+    """Say why a server without a majority needs a new start, "" when it can wait. ``others``: their phases."""
+    if RUNS in others:
+        return "has left the cluster, which goes on" if view.has_left else ""
+    return "has no majority, and others wait to start" if READY in others else ""

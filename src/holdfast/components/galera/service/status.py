@@ -22,7 +22,7 @@ from .decision import BUSY, READY, RESTORES, RUNS
 from .facts import RESTORE, Facts, ended_here, read_facts, read_json, write_json
 from .figures import QUESTION, page
 from .peers import states
-from .roles import WRITER, View, role_of, should_claim, view_of
+from .roles import WRITER, View, role_of, should_claim, view_of, why_stuck
 from .session import Session, SilentError, StatementError, change_writer, quoted
 
 LOOK_S = 0.2
@@ -87,7 +87,7 @@ class Member:
             self._remember(view)
         elif not view.primary and time.monotonic() - self._served_s > ALONE_S:
             self._served_s = time.monotonic()
-            self._make_way()
+            self._start_anew(view)
 
     def _ask(self) -> View:
         status = json.loads(self._session.ask(_STATUS)[0])
@@ -108,11 +108,11 @@ class Member:
         change_writer(self._session, former, self.facts.own)
         print(f"{former or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
 
-    def _make_way(self) -> None:
-        """End a server without a majority when another one waits to start: then the cluster starts anew."""
+    def _start_anew(self, view: View) -> None:
+        """End a server without a majority when it would never get one by itself; systemd starts it again."""
         phases = [state.get("phase") for state in states(self.facts, self.facts.others).values()]
-        if READY in phases and RUNS not in phases:
-            print("has no majority, and others wait to start: the server is started anew with them", flush=True)
+        if why := why_stuck(view, phases):
+            print(f"{why}: the server is started anew", flush=True)
             with suppress(OSError, ValueError):
                 # Not by a clean stop, which would remove the note of who was in the cluster last.
                 os.kill(int(Path("/run/mysqld/mysqld.pid").read_text()), signal.SIGKILL)
