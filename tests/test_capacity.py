@@ -10,8 +10,9 @@ import pytest
 
 from holdfast.capacity.bottleneck import bottleneck
 from holdfast.capacity.ramp import Step, knee, next_rate
+from holdfast.capacity.steady import Tally, Visit, tally
 from holdfast.capacity.usage import Usage, merged, usage_between
-from holdfast.capacity.visitors import Visit, Visitors, judged
+from holdfast.capacity.visitors import Visitors, judged
 from holdfast.components.postgres.activity import read_activity
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import LoadError
@@ -49,6 +50,11 @@ def test_a_cluster_that_serves_nobody_has_no_capacity() -> None:
 def test_95_of_100_visitors_must_be_served_in_time(took_s: list[float | None], kept: bool) -> None:
     visits = [Visit(10 + index / 100, each) for index, each in enumerate(took_s)]
     assert judged(100, visits, begun_s=5, limit_s=0.5, asking=0.1).kept is kept
+
+
+def test_visitors_at_one_rate_count_every_failure_and_every_wait() -> None:
+    visits = [Visit(0, 0.1), Visit(1, 0.1), Visit(2, 4.0), Visit(3, None, "HTTP 502"), Visit(4, None, "HTTP 502")]
+    assert tally(visits, limit_s=0.5) == Tally(5, 2, {"HTTP 502": 2}, late=1, median_s=0.1, slowest_s=4.0)
 
 
 def test_the_first_seconds_do_not_count() -> None:

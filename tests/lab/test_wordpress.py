@@ -1,6 +1,7 @@
 """WordPress on three servers, as the example has it: one dies while people read, write and upload."""
 
 import json
+import os
 import re
 import shutil
 import ssl
@@ -8,9 +9,9 @@ import struct
 import time
 import zlib
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from http.cookiejar import CookieJar
 from pathlib import Path
-from threading import Thread
 from typing import Any
 from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, HTTPSHandler, Request, build_opener
@@ -19,12 +20,13 @@ import pytest
 
 from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster, leaders
 from lab.figures import Measured
+from lab.test_shared_folders import WAIT_S
 from lab.visitors import visitors
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-# Half of the time the machine is off: until others serve, and after that.
-UPLOADS_FOR_S = 30.0
+# The machine is off for the last part of the uploads, and for the rest of the load.
+LOAD_FOR_S, UPLOADS_FOR_S, DARK_FOR_S = 60.0, 40.0, 30.0
 
 
 class Editor:
@@ -42,7 +44,7 @@ class Editor:
     def ask(self, path: str, data: bytes | None = None, **headers: str) -> bytes:
         """Return the body of an answer; raises HTTPError for another status than 200."""
         named = {name.replace("_", "-"): text for name, text in headers.items()}
-        answer: bytes = self._browser.open(Request(f"{self.url}{path}", data, named), timeout=60).read()
+        answer: bytes = self._browser.open(Request(f"{self.url}{path}", data, named), timeout=20).read()
         return answer
 
     def is_logged_in(self) -> bool:
@@ -78,53 +80,81 @@ def picture(number: int) -> bytes:
     return b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", size) + chunk(b"IDAT", zlib.compress(rows)) + chunk(b"IEND", b"")
 
 
-@pytest.fixture
-def blog(tmp_path: Path) -> Iterator[LabCluster]:
+@pytest.fixture(scope="module")
+def blog(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     """The example, in a network of its own."""
-    whole = ROOT / "examples/wordpress"
-    shutil.copytree(whole / "site", tmp_path / "site", ignore=IGNORED)
+    whole, folder = ROOT / "examples/wordpress", tmp_path_factory.mktemp("press")
+    shutil.copytree(whole / "site", folder / "site", ignore=IGNORED)
     spec = (whole / "cluster.yaml").read_text().replace("10.77.0.", "10.80.7.").replace("name: blog", "name: press")
-    with lab_cluster(tmp_path, spec) as made:
+    with lab_cluster(folder, spec) as made:
         made.holdfast("apply", "-y", timeout_s=900)
         yield made
 
 
-def test_readers_and_editors_of_wordpress_hardly_notice_that_a_server_dies(
-    blog: LabCluster, measured: Measured
-) -> None:
-    status = blog.healthy()
-    holder, (writer,) = status["vip_holder"], leaders(status, "galera")
-    # Who waits for an answer of a dead edge host waits for his browser's own time limit, as everywhere.
-    writer = next(host for host in blog.hosts if host not in (holder, writer))
+def switch_over(blog: LabCluster, measured: Measured, host: str) -> None:
     with visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
-        blog.holdfast("switchover", "--to", writer, "-y")
+        blog.holdfast("switchover", "--to", host, "-y")
     measured("pages during a switchover", dict(answers))
     assert set(answers) == {"HTTP/1.1 200 OK"}
+
+
+@pytest.mark.parametrize("with_address", [False, True], ids=["the writer", "the writer with the address"])
+def test_readers_and_editors_hardly_notice_that_a_server_dies(
+    blog: LabCluster, measured: Measured, with_address: bool
+) -> None:
+    status = blog.healthy()
+    holder, (former,) = status["vip_holder"], leaders(status, "galera")
+    writer = holder if with_address else next(host for host in blog.hosts if host not in (holder, former))
+    if writer != former:
+        switch_over(blog, measured, writer)
     environment = blog.inside("a", "cat", "/etc/holdfast/app.env")
     password = re.search(r'^ADMIN_PASSWORD="?(\w+)', environment, re.MULTILINE)
     assert password
     editor = Editor(f"https://{blog.vip}", blog.authority, password[1])
     draft = editor.write("Half a sentence")
     uploads: dict[str, bytes] = {}
-    cut = Thread(target=blog.power, args=("off", writer))
-    with blog.running("load", "-y") as load, visitors(blog.vip, blog.vip, blog.authority, per_s=10.0) as answers:
-        assert any("a second:" in line for line in load.stderr or ()), "the load has begun"
+    cut, refused = None, list[str]()
+    with ThreadPoolExecutor() as threads:
+        load = threads.submit(blog.holdfast, "load", "--rate", "10", "--for", f"{LOAD_FOR_S}", "-o", "json")
         longest_s, until_s = 0.0, time.monotonic() + UPLOADS_FOR_S
         while (begun_s := time.monotonic()) < until_s:
             own = picture(len(uploads))
-            uploads[editor.upload(f"{len(uploads)}.png", own)] = own
-            longest_s = max(longest_s, time.monotonic() - begun_s)
-            if len(uploads) == 1:
-                assert load.poll() is None
-                cut.start()
-        print(load.communicate()[1])
-    cut.join()
-    failed = answers.total() - answers["HTTP/1.1 200 OK"]
+            try:
+                uploads[editor.upload(f"{len(uploads)}.png", own)] = own
+                longest_s = max(longest_s, time.monotonic() - begun_s)
+            except OSError as error:
+                refused.append(repr(error))
+            if cut is None and begun_s > until_s - DARK_FOR_S:
+                cut = threads.submit(blog.power, "off", writer)
+    assert cut
+    cut.result()
+    seen = json.loads(load.result().stdout)["tally"]
     measured("uploads while a server died", len(uploads))
-    # `holdfast load` overloads the machines on purpose. The bound for uploads is in `test_shared_folders.py`.
     measured("the longest wait of one (s)", longest_s)
-    measured("pages that failed", f"{failed} of {answers.total()}")
+    measured("pages", seen)
+    measured("uploads that failed", refused)
+    blog.power("on", writer)
+    blog.ready()
+    # The one that was on its way through the dead host.
+    assert len(refused) <= 1
     assert editor.is_logged_in()
     assert b"Half a sentence" in editor.ask(f"/wp-admin/post.php?post={draft}&action=edit")
     assert [path for path, own in uploads.items() if editor.ask(path) != own] == []
-    assert failed <= answers.total() / 100, answers
+    assert seen["failed"] <= seen["requests"] / 100, seen
+    with measured.in_time():
+        assert longest_s < WAIT_S
+
+
+def test_of_a_large_site_only_the_changes_travel(blog: LabCluster, measured: Measured) -> None:
+    def release() -> float:
+        begun_s = time.monotonic()
+        print(blog.holdfast("release", "-y", timeout_s=900).stderr)
+        return time.monotonic() - begun_s
+
+    plugin = blog.folder / "site/wp-content/plugins/large"
+    plugin.mkdir(parents=True)
+    for number in range(3000):
+        (plugin / f"{number}.png").write_bytes(os.urandom(105_000))
+    measured("300 MiB of new files were live after (s)", release())
+    (plugin / "1500.txt").write_text("changed")
+    measured("one more line was live after (s)", release())

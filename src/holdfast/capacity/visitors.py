@@ -2,10 +2,11 @@
 
 import asyncio
 import time
-from dataclasses import dataclass
+from functools import partial
 from uuid import uuid4
 
 from holdfast.capacity.ramp import Step
+from holdfast.capacity.steady import Tally, Visit, tally
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import Issuer, LoadError
 from holdfast.drills.clients.front import PAGES
@@ -21,14 +22,8 @@ LOST_S = 1.5
 ORDER_EVERY, PRODUCTS = 10, 10
 POLL_S = 0.1
 SETTLED, SETTLED_WITHIN_S = 20, 60.0
-
-
-@dataclass(frozen=True, slots=True)
-class Visit:
-    """One request: when it was due, and how long it took from then on, None when there was no good answer."""
-
-    due_s: float
-    took_s: float | None
+# After so long people give a page up (Nielsen, Usability Engineering, 5.5).
+PATIENCE_S = 10.0
 
 
 class Visitors:
@@ -48,7 +43,7 @@ class Visitors:
         if self._orders:
             self._pages = PAGES
         for page in self._pages:
-            seen = await shop.visit(self._door, page, 10.0)
+            seen = await shop.visit(self._door, page, PATIENCE_S)
             if seen.outcome is not Outcome.OK:
                 raise LoadError(
                     f"GET {page} gives no page, so nothing can be measured: {seen.reason} (--page names another one)"
@@ -78,17 +73,27 @@ class Visitors:
         await issuer.stop(2 * self._limit_s, lambda: None)
         return judged(rate_per_s, self._visits, begun_s, self._limit_s, asking)
 
-    async def _visit(self, number: int, due_s: float) -> None:
+    async def stay(self, rate_per_s: float, duration_s: float) -> Tally:
+        """Let so many come in a second, however they are served, and count what they saw."""
+        issuer, patience_s = Issuer(), max(PATIENCE_S, 4 * self._limit_s)
+        self._visits = []
+        issuer.begin(rate_per_s, partial(self._visit, timeout_s=patience_s), time.monotonic())
+        await asyncio.sleep(duration_s)
+        await issuer.stop(patience_s + LOST_S, lambda: None)
+        return tally(self._visits, self._limit_s)
+
+    async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:
+        timeout_s = timeout_s or 4 * self._limit_s
         if self._orders and number % ORDER_EVERY == 0:
             # Not all buy the same: they would only wait for one another.
             product = 1 + number // ORDER_EVERY % PRODUCTS
-            made = await shop.order(self._door, f"load-{uuid4().hex}", 4 * self._limit_s, product)
+            made = await shop.order(self._door, f"load-{uuid4().hex}", timeout_s, product)
         else:
             page = self._pages[number % len(self._pages)]
             read = shop.read if self._orders else shop.visit
-            made = await read(self._door, page, 4 * self._limit_s)
+            made = await read(self._door, page, timeout_s)
         took_s = time.monotonic() - due_s if made.outcome is Outcome.OK else None
-        self._visits.append(Visit(due_s, took_s))
+        self._visits.append(Visit(due_s, took_s, made.reason))
         if took_s is not None and took_s <= self._limit_s:
             self._served_s = max(self._served_s, due_s + took_s)
 

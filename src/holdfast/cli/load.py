@@ -28,9 +28,10 @@ from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError
 from holdfast.model.errors import UsageError
-from holdfast.runner.runs import RESULTS
+from holdfast.runner.runs import RESULTS, recorded
 from holdfast.runner.site import RunError
-from holdfast.views.capacity import capacity_lines
+from holdfast.views.capacity import capacity_lines, tally_lines
+from holdfast.views.page import Page
 
 # Visitors share so many connections, and keep them: else a short delay brings a storm of new ones, which is a delay.
 CONNECTIONS = 64
@@ -47,43 +48,53 @@ def load(
     failures: Annotated[
         bool, typer.Option("--failures", help="Measure it again without each host, one after the other.")
     ] = False,
+    rate_per_s: Annotated[
+        float | None,
+        typer.Option("--rate", min=0.1, help="Hold so many requests a second instead, and count those that fail."),
+    ] = None,
+    duration_s: Annotated[float, typer.Option("--for", min=1, help="Seconds for which --rate is held.")] = 60.0,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
     """Raise the number of visitors until they wait too long; say how many are served, and name the bottleneck.
 
-    It ends as soon as answers come late. Visitors of the sample shop also order.
+    It ends as soon as answers come late. With --rate it goes on, also while a server dies or another command works.
+    Visitors of the sample shop also order.
     """
+    if rate_per_s and failures:
+        raise UsageError("--rate and --failures do not go together: with --rate, you make the failure yourself")
     design = open_design(file)
     visited = _visited(file, design, app)
     environment = environment_of(file, design)
     agree(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
-    door = replace(visited.door, connections=CONNECTIONS, renewal_s=math.inf)
+    # Who holds a rate may see the floating address move, and then needs new connections.
+    door = visited.door if rate_per_s else replace(visited.door, connections=CONNECTIONS, renewal_s=math.inf)
     visitors = Visitors(door, tuple(page or (visited.page,)), within_s)
 
-    async def measure() -> tuple[str, list[Capacity]]:
+    async def measure() -> tuple[dict[str, object], Page]:
         try:
             what = await visitors.arrive()
-            return what, await _measure(file, environment, visitors, failures)
+            if rate_per_s:
+                say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
+                seen = await visitors.stay(rate_per_s, duration_s)
+                figures = {"visitors": what, "rate_per_s": rate_per_s, "tally": plain(seen)}
+                return figures, tally_lines(seen, what, within_s)
+            found = await _measure(file, environment, visitors, failures)
+            return {"visitors": what, "capacity": list(map(plain, found))}, capacity_lines(found, what, within_s)
         finally:
             await door.close()
 
     over = "the visitors are gone; holdfast status shows whether all is well"
-    with experiment(file, "load", design.digest, over) as run:
+    # A rate is held beside other commands; a search for the limit has the cluster to itself.
+    opened = recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, over)
+    with opened as run:
         try:
-            what, found = asyncio.run(measure())
+            figures, lines = asyncio.run(measure())
         except (LoadError, InjectionError) as error:
             raise RunError(str(error)) from error
-        data = {
-            "schema_version": 1,
-            "cluster": design.spec.name,
-            "application": visited.name,
-            "visitors": what,
-            "within_s": within_s,
-            "capacity": [plain(each) for each in found],
-        }
-        run.write(RESULTS["load"], data)
-    emit(output, data, capacity_lines(found, what, within_s))
+        data = {"schema_version": 1, "cluster": design.spec.name, "application": visited.name, "within_s": within_s}
+        run.write(RESULTS["load"], data | figures)
+    emit(output, data | figures, lines)
     if environment.hypervisor:
         say("These machines share the processors of this computer, with the visitors. Servers of their own do more.")
 

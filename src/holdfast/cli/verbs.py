@@ -286,7 +286,12 @@ VERBS = {
     "load": Verb(
         PROVE,
         "How many visitors the cluster can serve, and where the bottleneck is.",
-        ("holdfast load", "holdfast load --failures", "holdfast load --app news --page / --page /search?q=tea"),
+        (
+            "holdfast load",
+            "holdfast load --failures",
+            "holdfast load --app news --page / --page /search?q=tea",
+            "holdfast load --rate 10 --for 120",
+        ),
     ),
     "demo": Verb(PROVE, "A lab, the cluster, a power cut, and what clients saw.", ("holdfast demo",)),
 }
