@@ -88,7 +88,7 @@ def test_a_cancelled_change_of_hosts_leaves_no_file_empty_on_the_next_one(
         name_hosts(site, b=12, c=13, d=14)
         start_machines(site)
         with site.running("apply", "-y") as change:
-            while "hostname=d" not in site.inside("b", "sh", "-c", f"cat {VOLUMES}/uploads/bricks/*"):
+            while "hostname=d" not in site.inside("b", "sh", "-c", f"cat {VOLUMES}/uploads/bricks/*", check=False):
                 assert change.poll() is None, change.communicate()[1]
         site.power("off", "d")
         site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "20")
