@@ -20,7 +20,7 @@ from holdfast.components.galera.service.decision import (
     newest,
     read_note,
 )
-from holdfast.components.galera.service.roles import View, role_of, should_claim, view_of, why_stuck
+from holdfast.components.galera.service.roles import View, is_left_out, role_of, should_claim, view_of
 from holdfast.model.watch import Output, State
 
 ORDER = ("a", "b", "c")
@@ -246,18 +246,12 @@ def test_a_writer_is_gone_when_the_cluster_has_no_such_member() -> None:
     assert should_claim(view_of(status, ["c", "b"], "a"))
 
 
-@pytest.mark.parametrize(
-    ("status", "others", "anew"),
-    [
-        ("non-Primary", [RUNS, RUNS], False),
-        ("non-Primary", [BUSY, None], False),
-        ("non-Primary", [READY, None], True),
-        ("Disconnected", [RUNS, RUNS], True),
-        ("Disconnected", [READY, BUSY], True),
-    ],
-)
-def test_a_server_starts_anew_only_if_waiting_would_never_end(status: str, others: list[object], anew: bool) -> None:
-    assert bool(why_stuck(view_of({"wsrep_cluster_status": status}, [], ""), others)) is anew
+def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:
+    without = {"role": "writer", "members": ["a", "c"]}
+    assert is_left_out("b", [without, {}])
+    assert not is_left_out("b", [without, {"role": "replica", "members": ["a", "b", "c"]}]), "it catches up"
+    assert not is_left_out("b", [{}, {}]), "it is cut off"
+    assert not is_left_out("b", [{"role": "", "members": []}, {}]), "nobody has a majority"
 
 
 @pytest.mark.parametrize(

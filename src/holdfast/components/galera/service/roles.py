@@ -5,10 +5,9 @@ The name of the writer is a row in the database itself. All members see changes 
 that is cut off can neither change it nor serve. So no two of them ever agree on different writers.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-
-from .decision import READY, RUNS
+from typing import Any
 
 WRITER, REPLICA = "writer", "replica"
 # States of a member (`wsrep_local_state`): it gives a copy to another one, or has all changes.
@@ -17,10 +16,7 @@ DONOR, SYNCED = 2, 4
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody).
-
-    ``has_left``: it gave up its place, after a transfer that failed or because its data differ. It never tries again.
-    """
+    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody)."""
 
     primary: bool
     ready: bool
@@ -30,7 +26,6 @@ class View:
     position: int
     writer: str = ""
     read_only: bool = False
-    has_left: bool = False
 
     @property
     def serves(self) -> bool:
@@ -49,7 +44,6 @@ def view_of(status: Mapping[str, str], members: Sequence[str], writer: str) -> V
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
         read_only=status.get("read_only") == "ON",
-        has_left=status.get("wsrep_cluster_status") == "Disconnected",
     )
 
 
@@ -70,8 +64,10 @@ def should_claim(view: View) -> bool:
     return view.serves and view.writer not in view.members
 
 
-def why_stuck(view: View, others: Sequence[object]) -> str:
-    """Say why a server without a majority needs a new start, "" when it can wait. ``others``: their phases."""
-    if RUNS in others:
-        return "has left the cluster, which goes on" if view.has_left else ""
-    return "has no majority, and others wait to start" if READY in others else ""
+def is_left_out(own: str, others: Iterable[Mapping[str, Any]]) -> bool:
+    """Tell whether the others serve in a cluster without this member. ``others``: what they tell of themselves.
+
+    The member itself cannot tell: one whose transfer has failed for good looks like one that is still catching up.
+    """
+    clusters = [state["members"] for state in others if state.get("role")]
+    return bool(clusters) and not any(own in members for members in clusters)

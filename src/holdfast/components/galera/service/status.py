@@ -22,7 +22,7 @@ from .decision import BUSY, READY, RESTORES, RUNS
 from .facts import RESTORE, Facts, ended_here, read_facts, read_json, write_json
 from .figures import QUESTION, page
 from .peers import states
-from .roles import WRITER, View, role_of, should_claim, view_of, why_stuck
+from .roles import WRITER, View, is_left_out, role_of, should_claim, view_of
 from .session import Session, SilentError, StatementError, change_writer, quoted
 
 LOOK_S = 0.2
@@ -35,6 +35,9 @@ REMEMBER_S = 20.0
 COUNT_S = 5.0
 # A member without a majority gives the others so long to come back to it before it asks whether they wait for it.
 ALONE_S = 5.0
+# So often in a row it may find that they go on without it. After a cut it is back sooner; after a transfer that
+# failed, or a vote against its data, never.
+LEFT_OUT = 3
 _VARIABLES = (
     "wsrep_cluster_status",
     "wsrep_ready",
@@ -66,6 +69,7 @@ class Member:
         self._figures: list[str] = []
         self._served_s = time.monotonic()
         self._why = "does not run"
+        self._left_out = 0
 
     def look(self) -> None:
         """Ask the server how it is, and do what follows from that."""
@@ -80,14 +84,14 @@ class Member:
         except (SilentError, StatementError) as error:
             # 2002: nobody listens at its socket.
             self._why = "does not run" if "ERROR 2002" in str(error) else f"hangs: {error}"
-            self._view, self._figures = None, []
+            self._view, self._figures, self._left_out = None, [], 0
             return
         if view.serves:
-            self._served_s = time.monotonic()
+            self._served_s, self._left_out = time.monotonic(), 0
             self._remember(view)
         elif not view.primary and time.monotonic() - self._served_s > ALONE_S:
             self._served_s = time.monotonic()
-            self._start_anew(view)
+            self._rejoin()
 
     def _ask(self) -> View:
         status = json.loads(self._session.ask(_STATUS)[0])
@@ -108,14 +112,15 @@ class Member:
         change_writer(self._session, former, self.facts.own)
         print(f"{former or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
 
-    def _start_anew(self, view: View) -> None:
-        """End a server without a majority when it would never get one by itself; systemd starts it again."""
-        phases = [state.get("phase") for state in states(self.facts, self.facts.others).values()]
-        if why := why_stuck(view, phases):
-            print(f"{why}: the server is started anew", flush=True)
-            with suppress(OSError, ValueError):
-                # Not by a clean stop, which would remove the note of who was in the cluster last.
-                os.kill(int(Path("/run/mysqld/mysqld.pid").read_text()), signal.SIGKILL)
+    def _rejoin(self) -> None:
+        """End a server without a majority that would never get one by itself; systemd starts it again."""
+        others = states(self.facts, self.facts.others).values()
+        phases = [state.get("phase") for state in others]
+        self._left_out = self._left_out + 1 if is_left_out(self.facts.own, others) else 0
+        if READY in phases and RUNS not in phases:
+            kill_server("has no majority, and others wait to start")
+        elif self._left_out >= LEFT_OUT:
+            kill_server("has left the cluster, which goes on")
 
     def _remember(self, view: View) -> None:
         """Write down who is in the cluster: who is forced to go on without them can be told what that costs."""
@@ -170,6 +175,13 @@ class Member:
             "position": view.position,
             "ended": sorted(ended_here(self.facts)),
         }
+
+
+def kill_server(why: str) -> None:
+    """End the server, and not by a clean stop, which would remove the note of who was in the cluster last."""
+    print(f"{why}: the server is started anew", flush=True)
+    with suppress(OSError, ValueError):
+        os.kill(int(Path("/run/mysqld/mysqld.pid").read_text()), signal.SIGKILL)
 
 
 class Page(BaseHTTPRequestHandler):
