@@ -386,6 +386,11 @@ def test_a_router_says_whom_it_would_use(output: Output, words: str) -> None:
     assert read_haproxy(output).reason == words
 
 
+def test_several_leaders_are_no_fault_where_all_servers_write() -> None:
+    assert read_haproxy(statistics(leader="abc", replicas="bc"), {"sql_leader"}).state is State.OK
+    assert read_haproxy(statistics(leader="", replicas="bc"), {"sql_leader"}).state is State.DEGRADED
+
+
 def test_a_single_database_host_has_no_replica_to_miss() -> None:
     assert (
         read_haproxy(Output(0, "# pxname,svname,status,bck\nsql_leader,a,UP,0\nsql_replicas,a,DOWN,0\n")).state

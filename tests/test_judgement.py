@@ -156,10 +156,16 @@ def test_a_leader_that_is_to_stay_must_acknowledge_on_one_timeline_only() -> Non
     def of(*timelines: int) -> tuple[Request, ...]:
         return tuple(write(str(n), n, n + 0.1, timeline=timeline) for n, timeline in enumerate(timelines))
 
-    assert leader_stays(of(3, 3))[0].verdict is Verdict.KEPT
-    assert leader_stays(of(3, 4))[0].verdict is Verdict.BROKEN
-    assert leader_stays(of(3, 4))[0].measured == "1 failovers"
-    assert leader_stays(())[0].verdict is Verdict.UNKNOWN
+    assert leader_stays(of(3, 3), 0.5)[0].verdict is Verdict.KEPT
+    assert leader_stays(of(3, 4), 0.5)[0].verdict is Verdict.BROKEN
+    assert leader_stays(of(3, 4), 0.5)[0].measured == "1 failovers"
+    assert leader_stays((), 0.5)[0].verdict is Verdict.UNKNOWN
+
+
+@pytest.mark.parametrize(("nodes", "verdict"), [("aaaa", "kept"), ("aaab", "broken"), ("abba", "kept")])
+def test_without_timelines_the_servers_tell_whether_the_leader_stayed(nodes: str, verdict: str) -> None:
+    writes = tuple(write(str(n), n, n + 0.1, node=node) for n, node in enumerate(nodes))
+    assert leader_stays(writes, fault_s=2.0)[0].verdict.value == verdict
 
 
 def environment() -> Environment:

@@ -13,7 +13,7 @@ from holdfast.drills.check.tail import lost_tail, recovery_point_s, without_tail
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.check.verdict import overall
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
-from holdfast.drills.history import History, Kind, Outcome, Request, of_application, without_application
+from holdfast.drills.history import History, Kind, Outcome, of_application, without_application
 from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import CheckResult, DrillRecord, LatencyPoint, Moment, PathNumbers, Promise, Verdict
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
@@ -50,7 +50,7 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         ),
         *one_leader_at_a_time(drill),
         *served_by_two(drill.seen.overlaps, paths, drill.loads.histories),
-        *(leader_stays(_sql_writes(drill)) if drill.scenario.stays else ()),
+        *(leader_stays(_sql_writes(drill), drill.fault_s) if drill.scenario.stays else ()),
         *maintenance_ends(drill.scenario, drill.maintenance),
         *runs_to_its_end(drill.stopped),
     )
@@ -287,17 +287,21 @@ def runs_to_its_end(stopped: str) -> tuple[Promise, ...]:
 
 
 def _sql_writes(drill: DrillRun) -> History:
-    """Return the acknowledged writes that tell which leader took them."""
+    """Return the acknowledged writes of the ledger."""
     written = drill.loads.ledger.history.writes if drill.loads.ledger else ()
-    return tuple(each for each in written if each.timeline is not None and each.outcome is Outcome.OK)
+    return tuple(each for each in written if each.outcome is Outcome.OK)
 
 
-def leader_stays(writes: Iterable[Request]) -> tuple[Promise, ...]:
-    """Return whether the same database led all the time, by the timelines that acknowledged writes tell."""
+def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
+    """Return whether the same database led all the time, by the timelines, or else the servers, that took the writes.
+
+    Where several servers write, those count as one that did so before ``fault_s``.
+    """
     sentence, target = "nobody else takes the lead of the database", "0 failovers"
-    timelines = {each.timeline for each in writes}
-    verdict = Verdict.UNKNOWN if not timelines else Verdict.KEPT if len(timelines) == 1 else Verdict.BROKEN
-    return (Promise(sentence, target, f"{len(timelines) - 1} failovers" if timelines else "not told", verdict),)
+    before = {each.timeline or each.host for each in writes if each.ended_s < fault_s}
+    new = {each.timeline or each.host for each in writes} - before
+    verdict = Verdict.UNKNOWN if not before else Verdict.BROKEN if new else Verdict.KEPT
+    return (Promise(sentence, target, f"{len(new)} failovers" if before else "not told", verdict),)
 
 
 def becomes_whole(drill: DrillRun) -> Promise:
@@ -345,7 +349,7 @@ def points_of(drill: DrillRun) -> tuple[LatencyPoint, ...]:
 
 def old_side_acked_s(drill: DrillRun) -> float | None:
     """Return how long after the fault the old leader still acknowledged writes; None when nobody else took over."""
-    writes = _sql_writes(drill)
+    writes = [each for each in _sql_writes(drill) if each.timeline is not None]
     if not writes or (newest := max(each.timeline or 0 for each in writes)) == min(
         each.timeline or 0 for each in writes
     ):

@@ -8,7 +8,7 @@ from holdfast.components.galera.notes import notes
 from holdfast.components.galera.recovery import restore, search
 from holdfast.components.galera.spec import GaleraOptions, check, foresee, outage
 from holdfast.components.galera.symptoms import SYMPTOMS
-from holdfast.components.galera.watch import irreplaceable, probes, violations
+from holdfast.components.galera.watch import irreplaceable, probes, violations, watches
 from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
 component = Component(
@@ -31,6 +31,6 @@ component = Component(
     ),
     backups=BackupTasks(inventory=inventory, back_up=back_up, prove=prove, open_copy=open_copy, give_back=give_back),
     recovery=Recovery(search=search, restore=restore),
-    drills=Drills(faults=faults, milestones=MILESTONES),
+    drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS, activity=activity),
 )

@@ -21,7 +21,7 @@ from holdfast.components.galera.readings import read_archive, read_member, read_
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.watch import Probe, Reading
+from holdfast.model.watch import Held, Probe, Reading, Watch
 
 SERVING = ("writer", "replica")
 NOTED = f"""printf '{{"now": %s, "note": ' "$(date +%s)"; cat {NOTE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"""
@@ -38,6 +38,16 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if not store_of(context):
         return (member,)
     return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT)))
+
+
+def watches(context: Context) -> tuple[Watch, ...]:
+    """Ask the server whether it is the writer. It first catches up with its cluster: cut off, it does not answer."""
+    if is_arbitrator(context):
+        return ()
+    argv = ("mariadb", "--no-defaults", "--skip-ssl", "-BN", "--unbuffered", "--init-command=SET wsrep_sync_wait = 1")
+    question = "SELECT name = @@wsrep_node_name AND NOT @@read_only FROM holdfast.writer;"
+    layer = context.layer.name
+    return (Watch(f"{layer} leader", f"leads the {layer}", argv, question, {"1": Held(True), "0": Held(False)}.get),)
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

@@ -203,7 +203,7 @@ def _configuration(context: Context) -> str:
         wait_ms=WAIT_MS,
         statistics=STATISTICS,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
-        databases=list(_databases(context)),
+        databases=list(routed_databases(context)),
         quoted=_quoted,
         caches=[_cache(context, layer) for layer in _caches(context.spec, context.host.name)],
         servers_program=SERVERS_PROGRAM,
@@ -237,7 +237,8 @@ def _cache(context: Context, layer: Layer) -> Cache:
     return Cache(own, cache_port_of(layer), _servers(bindings), checks)
 
 
-def _databases(context: Context) -> Iterator[Database]:
+def routed_databases(context: Context) -> Iterator[Database]:
+    """Yield the databases that this host leads to."""
     for layer in context.spec.of_kind("database"):
         if bindings := [each for each in context.bound(SqlTerms) if each.need.layer == layer.name]:
             terms = bindings[0].offer.terms

@@ -2,6 +2,7 @@
 
 import csv
 import io
+from collections.abc import Collection
 
 from holdfast.model.watch import Output, Reading, State
 
@@ -9,14 +10,15 @@ from holdfast.model.watch import Output, Reading, State
 _NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}
 
 
-def read_haproxy(output: Output) -> Reading:
-    """Read the table of statistics: which servers of each farm are up."""
+def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
+    """Read the statistics: which servers of each farm are up. ``all_write``: farms in which every server leads."""
     if output.exit_code or not output.stdout.startswith("# pxname"):
         said = output.stderr.strip().splitlines()
         return Reading(State.DOWN, reason=f"does not answer: {said[0]}" if said else "does not answer")
     farms = _farms(output.stdout)
     up = {farm: sorted(name for name, is_up in servers.items() if is_up) for farm, servers in farms.items()}
-    wrong = "; ".join(sentence for farm in up if (sentence := _complaint(farm, up[farm], len(farms[farm]))))
+    used = {farm: servers[:1] if farm in all_write else servers for farm, servers in up.items()}
+    wrong = "; ".join(sentence for farm in up if (sentence := _complaint(farm, used[farm], len(farms[farm]))))
     facts = {_called(farm): ", ".join(servers) for farm, servers in up.items()}
     # No illness of the balancer: the application says itself what ails it.
     if out := _out_of_use(output.stdout):
