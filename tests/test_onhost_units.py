@@ -61,12 +61,14 @@ def test_services_that_came_with_the_application_are_loose_unless_they_are_someb
         "/usr/lib/systemd/system/flux-clean.timer",
         "/usr/lib/systemd/system/flux@.service",
         "/etc/init.d/old",
+        "/etc/init.d/fluxd",
     )
     server.package("httpd", "/lib/systemd/system/httpd.service", "/lib/systemd/system/mine.service")
     on = {"UnitFileState": "enabled", "FragmentPath": "/usr/lib/systemd/system/x"}
     server.facts = {
         "flux.service": on,
         "flux-clean.timer": on,
+        "fluxd.service": on | {"Id": "flux.service"},
         "old.service": {"UnitFileState": "generated"},
         "httpd.service": on,
         "mine.service": on | {"FragmentPath": "/etc/systemd/system/mine.service"},

@@ -34,8 +34,10 @@ def loose_units(ledger: Data) -> dict[str, list[str]]:
     loose = {
         name
         for name, found in facts.items()
-        # A unit file in /etc is the administrator's own.
-        if found.get("UnitFileState") in _BY_ITSELF and not found.get("FragmentPath", "").startswith("/etc/")
+        # A unit file in /etc is the administrator's own. An alias cannot be masked, and goes with its unit.
+        if found.get("UnitFileState") in _BY_ITSELF
+        and not found.get("FragmentPath", "").startswith("/etc/")
+        and found.get("Id", name) == name
     }
     return {package: sorted(loose & found) for package, found in of.items() if loose & found}
 
