@@ -6,6 +6,7 @@ import re
 import shutil
 import ssl
 import struct
+import subprocess
 import time
 import zlib
 from collections.abc import Iterator
@@ -27,6 +28,10 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # The machine is off for the last part of the uploads, and for the rest of the load.
 LOAD_FOR_S, UPLOADS_FOR_S, DARK_FOR_S = 60.0, 40.0, 30.0
+# Most of it is for the restarts, one server after the other.
+RELEASE_S = 40.0
+IN_RELEASE = 'cd "$(systemctl show --property=WorkingDirectory --value app.service)" || exit'
+PACK = f"{IN_RELEASE}; tar --create --exclude=./wp-content/uploads ./*"
 
 
 class Editor:
@@ -146,15 +151,24 @@ def test_readers_and_editors_hardly_notice_that_a_server_dies(
 
 
 def test_of_a_large_site_only_the_changes_travel(blog: LabCluster, measured: Measured) -> None:
-    def release() -> float:
+    """WordPress is in the folder now, as with its makers' archive: what a build makes would travel whole."""
+
+    def timed(verb: str) -> float:
         begun_s = time.monotonic()
-        print(blog.holdfast("release", "-y", timeout_s=900).stderr)
+        blog.holdfast(verb, "-y", timeout_s=900)
         return time.monotonic() - begun_s
 
+    pack = blog.lab.shell_argv("a", ("sh", "-c", PACK))
+    packed = subprocess.run(pack, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "--extract", "--skip-old-files"], input=packed, cwd=blog.folder / "site", check=True)
+    blog.file.write_text(re.sub(r"(?m)^ +build(_packages)?: .*\n", "", blog.file.read_text()))
     plugin = blog.folder / "site/wp-content/plugins/large"
     plugin.mkdir(parents=True)
     for number in range(3000):
         (plugin / f"{number}.png").write_bytes(os.urandom(105_000))
-    measured("300 MiB of new files were live after (s)", release())
+    measured("300 MiB of new files were live after (s)", timed("apply"))
     (plugin / "1500.txt").write_text("changed")
-    measured("one more line was live after (s)", release())
+    measured("one more file was live after (s)", took_s := timed("release"))
+    for host in blog.hosts:
+        assert blog.inside(host, "sh", "-c", f"{IN_RELEASE}; cat wp-content/plugins/large/1500.txt") == "changed"
+    measured.computed_within(took_s, RELEASE_S)
