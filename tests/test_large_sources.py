@@ -83,3 +83,10 @@ def test_a_small_source_travels_whole(site: Path, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(releases, "_SHARED_FROM_BYTES", 2**30)
     there, parts = released(site, monkeypatch)
     assert (contents(there), parts) == (contents(site), 0)
+
+
+def test_one_large_directory_is_no_single_bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(releases, "_BUNDLE_BYTES", 16 * KIB)
+    (picture := tmp_path / "picture").write_bytes(bytes(KIB))
+    found = releases.bundles((f"pictures/{number}", picture, 0o644) for number in range(200))
+    assert max(map(len, found.values())) < 32

@@ -5,6 +5,7 @@ import io
 import json
 import os
 import tarfile
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -202,13 +203,20 @@ def is_piece(name: str, packed: Path) -> bool:
 
 
 def bundles(small: Tree) -> dict[str, list[File]]:
-    """Share files out by their directories: a change in one of them changes one bundle, and leaves the others."""
-    files = tuple(small)
+    """Share files out by their directories: a change in one of them changes one bundle, and leaves the others.
+
+    A directory that is larger than a bundle, such as a shop's pictures, is shared out file by file.
+    """
+    files, sizes = tuple(small), Counter[PurePath]()
+    for name, path, _ in files:
+        sizes[PurePath(name).parent] += path.stat().st_size
     # A power of two: a source that grows a little is shared out as before.
-    parts = 1 << (sum(path.stat().st_size for _, path, _ in files) // _BUNDLE_BYTES).bit_length()
+    parts = 1 << (sizes.total() // _BUNDLE_BYTES).bit_length()
     found: dict[str, list[File]] = {}
     for each in files:
-        number = int(sha256(str(PurePath(each[0]).parent).encode(errors="surrogateescape")).hexdigest(), 16) % parts
+        folder = PurePath(each[0]).parent
+        key = each[0] if sizes[folder] > _BUNDLE_BYTES else str(folder)
+        number = int(sha256(key.encode(errors="surrogateescape")).hexdigest(), 16) % parts
         found.setdefault(str(number), []).append(each)
     return found
 
