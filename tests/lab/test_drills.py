@@ -106,6 +106,7 @@ def test_a_drill_that_is_killed_is_healed_by_its_dead_mans_switch(cluster: LabCl
     played(cluster, measured, "app-kill")
 
 
+@pytest.mark.long
 def test_a_drill_stops_when_no_write_succeeds_for_too_long(cluster: LabCluster, measured: Measured) -> None:
     text = cluster.file.read_text()
     cluster.file.write_text(f"{text}\ndrills: {{stop_after: 3s}}\n")
@@ -122,7 +123,8 @@ def test_a_drill_stops_when_no_write_succeeds_for_too_long(cluster: LabCluster, 
     cluster.ready()
 
 
-@pytest.mark.parametrize("name", [pytest.param("bad-release", marks=pytest.mark.long), "leader-crash-during-apply"])
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["bad-release", "leader-crash-during-apply"])
 def test_a_drill_during_an_operation_leaves_the_cluster_as_it_was(
     cluster: LabCluster, measured: Measured, name: str
 ) -> None:

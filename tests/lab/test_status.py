@@ -13,7 +13,8 @@ from lab.figures import Measured
 
 pytestmark = pytest.mark.lab
 
-READABLE = ("-xdev", "-type", "f", "-perm", "-o=r", "-exec", "cat", "{}", "+")
+# The disk's reserve is 400 MB of zeros.
+READABLE = ("-xdev", "-type", "f", "-perm", "-o=r", "!", "-name", "reserve", "-exec", "cat", "{}", "+")
 # Runs in a machine: the places where a secret could have slipped to.
 TALK = {
     "process list": ("ps", "auxww"),

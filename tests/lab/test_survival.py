@@ -197,6 +197,7 @@ def test_a_restart_of_the_dcs_costs_no_leader(cluster: LabCluster, measured: Mea
     assert_gaps(shop, measured, READS_BACK_S, RESTARTED_DCS_S)
 
 
+@pytest.mark.long
 def test_patroni_comes_back_to_the_dcs_member_of_its_own_host(cluster: LabCluster, measured: Measured) -> None:
     """Or it would wait for a dead one when that other host dies, and commits for a replica that waits."""
     leader = cluster.leader("postgres")
