@@ -33,15 +33,27 @@ def make_volume() -> None:
         lambda: bool(keepers()) or reaches(known.servers),
         f"{', '.join(known.servers)} must all answer",
     )
-    if not (info := volume_info()):
-        copies = [f"{host}:{known.copy}" for host in known.servers]
-        replicas = ("replica", str(len(copies))) if len(copies) > 1 else ()
-        gluster("volume", "create", known.volume, *replicas, *copies, "force")
+    if not volume_info():
+        create()
+    info = volume_info()
     missing = known.options.items() - info.items()
     if missing:
         gluster("volume", "set", known.volume, *(word for option in sorted(missing) for word in option))
     if info.get("status") != STARTED:
         gluster("volume", "start", known.volume)
+
+
+def create() -> None:
+    """Create the volume, or wait for that of the others, which they send some time after connecting. Raises Failed."""
+    known = facts()
+    copies = [f"{host}:{known.copy}" for host in known.servers]
+    replicas = ("replica", str(len(copies))) if len(copies) > 1 else ()
+    try:
+        gluster("volume", "create", known.volume, *replicas, *copies, "force")
+    except Failed as error:
+        if "already exists" not in str(error):
+            raise
+        wait(lambda: bool(keepers()), "the other servers have the volume, and do not send it")
 
 
 def keepers() -> set[str]:
