@@ -44,7 +44,7 @@ def make_volume() -> None:
 
 
 def create() -> None:
-    """Create the volume, or wait for that of the others, which they send some time after connecting. Raises Failed."""
+    """Create the volume, or wait for that of the others, which they send a while after connecting. Raises Failed."""
     known = facts()
     copies = [f"{host}:{known.copy}" for host in known.servers]
     replicas = ("replica", str(len(copies))) if len(copies) > 1 else ()
