@@ -159,6 +159,7 @@ def test_a_leader_that_is_to_stay_must_acknowledge_on_one_timeline_only() -> Non
     assert leader_stays(of(3, 3), 0.5)[0].verdict is Verdict.KEPT
     assert leader_stays(of(3, 4), 0.5)[0].verdict is Verdict.BROKEN
     assert leader_stays(of(3, 4), 0.5)[0].measured == "1 failovers"
+    assert leader_stays(of(3, 4), 9.0)[0].verdict is Verdict.BROKEN, "also before the fault"
     assert leader_stays((), 0.5)[0].verdict is Verdict.UNKNOWN
 
 

@@ -87,6 +87,7 @@ def note(measured: Measured, record: dict[str, Any]) -> float:
     """Note the writes of a drill, and return the longest gap between them (s)."""
     (path,) = [each for each in record["paths"] if each["name"] == "sql write"]
     assert path["acknowledged"] > 0
+    assert path["lost"] == 0
     measured(f"{record['name']}: acknowledged writes, none lost", path["acknowledged"])
     measured(f"{record['name']}: longest gap between writes (s)", path["longest_gap_s"])
     return float(path["longest_gap_s"])

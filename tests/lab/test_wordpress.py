@@ -140,8 +140,8 @@ def test_readers_and_editors_hardly_notice_that_a_server_dies(
     measured("uploads that failed", refused)
     blog.power("on", writer)
     blog.ready()
-    # The one that was on its way through the dead host.
-    assert len(refused) <= 1
+    # Only one whose connection ended at the dead host may fail.
+    assert len(refused) <= (1 if with_address else 0)
     assert editor.is_logged_in()
     assert b"Half a sentence" in editor.ask(f"/wp-admin/post.php?post={draft}&action=edit")
     assert [path for path, own in uploads.items() if editor.ask(path) != own] == []

@@ -298,10 +298,11 @@ def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
     Where several servers write, those count as one that did so before ``fault_s``.
     """
     sentence, target = "nobody else takes the lead of the database", "0 failovers"
-    before = {each.timeline or each.host for each in writes if each.ended_s < fault_s}
-    new = {each.timeline or each.host for each in writes} - before
-    verdict = Verdict.UNKNOWN if not before else Verdict.BROKEN if new else Verdict.KEPT
-    return (Promise(sentence, target, f"{len(new)} failovers" if before else "not told", verdict),)
+    leaders = {each.timeline or each.host for each in writes}
+    peers = {each.host for each in writes if each.timeline is None and each.ended_s < fault_s}
+    failovers = len(leaders) - max(1, len(peers))
+    verdict = Verdict.UNKNOWN if not leaders else Verdict.BROKEN if failovers else Verdict.KEPT
+    return (Promise(sentence, target, f"{failovers} failovers" if leaders else "not told", verdict),)
 
 
 def becomes_whole(drill: DrillRun) -> Promise:
