@@ -1,10 +1,11 @@
 """A folder that all hosts share: an upload is there through every host, also when the one that took it dies."""
 
+import json
 import subprocess
 
 import pytest
 
-from holdfast.components.gluster.build import VOLUMES
+from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER, VOLUMES
 from lab.cluster import LabCluster, own_cluster
 from lab.figures import Measured
 from lab.test_hosts import apply, name_hosts, start_machines
@@ -98,3 +99,20 @@ def test_a_cancelled_change_of_hosts_leaves_no_file_empty_on_the_next_one(
         start_machines(site)
         apply(site)
         assert site.inside("e", "find", COPY, "-type", "f", "-printf", "%s\\n").split() == ["100000"] * 20
+
+
+def test_every_client_learns_who_replaces_a_dead_server(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Each end of a connection took a client to the next server on its list, and from the last one to none."""
+    spec = SPEC.replace("13}", "13, d: 10.86.2.14, e: 10.86.2.15}").replace("files}", "files, hosts: [a, b, c]}")
+    with own_cluster(tmp_path_factory, "folder", spec, "well") as site:
+        site.holdfast("apply", "-y", timeout_s=400)
+        clients = {host: site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) for host in "abde"}
+        for host in "abc":
+            site.inside(host, "systemctl", "reload", SERVER)
+        site.power("off", "c")
+        name_hosts(site, a=11, b=12, d=14, e=15)
+        site.file.write_text(site.file.read_text().replace("[a, b, c]", "[a, b, d]"))
+        apply(site, "--without", "c")
+        for host, client in clients.items():
+            assert json.loads(site.inside(host, PROGRAM, "status"))["copies"] == dict.fromkeys("abd", True), host
+            assert site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) == client

@@ -17,16 +17,17 @@ PORT = 24007
 # Below those that the kernel gives to outgoing connections. One is in use; a server that restarts may take the next.
 FIRST_PORT, LAST_PORT = 24010, 24013
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
+RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
 UNITS = "/etc/systemd/system"
 FACTS = "/etc/glusterfs/holdfast.json"
-PACKAGE, MODULES = "gluster_tool", ("__init__", "__main__", "facts", "healing", "identity", "status", "volume")
+PACKAGE = "gluster_tool"
+MODULES = ("__init__", "__main__", "facts", "healing", "identity", "relay", "status", "volume")
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
 COPIES = "/var/lib/files"
 VOLUMES = "/var/lib/glusterd/vols"
 # The engine runs it on every server when the volume has got a new copy.
 HOOK = "/var/lib/glusterd/hooks/1/add-brick/post/S50holdfast"
-SERVERS = "/etc/glusterfs/holdfast-servers.env"
 PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
 
@@ -74,6 +75,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
+        Package("socat"),
         *_certificate(context.host.name),
         # With this file it encrypts what its servers and clients say about volumes, too.
         File("/var/lib/glusterd/secure-access", ""),
@@ -122,11 +124,13 @@ def _server() -> Iterator[Part]:
 
 
 def _mount(context: Context) -> Iterator[Part]:
-    own, layer = context.host.name, context.layer
-    servers = sorted(layer.hosts, key=lambda name: name != own)
-    # Read at the start only. A client that runs hears of new servers from the old ones, and keeps its files open.
-    yield File(SERVERS, f"SERVERS={' '.join(f'--volfile-server={name}' for name in servers)}\n")
-    text = render(__package__, "mount.service.j2", volume=layer.name, servers=SERVERS, path=mounted(layer.name))
+    """Yield the client. Nothing of it names a server, so it keeps its files open while hosts come and go."""
+    volume, listener = context.layer.name, f"{RELAY}.socket"
+    yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
+    text = render(__package__, "relay.socket.j2", socket=SOCKET)
+    yield File(f"{UNITS}/{listener}", text, unit=listener, effect=Effect.RESTART)
+    yield Unit(listener)
+    text = render(__package__, "mount.service.j2", volume=volume, relay=listener, socket=SOCKET, path=mounted(volume))
     yield File(f"{UNITS}/{MOUNT}", text, unit=MOUNT, effect=Effect.RESTART)
     yield Unit(MOUNT)
 

@@ -6,6 +6,7 @@ gluster-tool volume [--is-made]     make the volume and set its options, on one 
 gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
 gluster-tool expel HOST             take the copy of a host out of the volume
 gluster-tool reindex                after a copy was added: have the healer look at all files that another copy lacks
+gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
 gluster-tool status                 how the folder is here, as JSON
@@ -18,6 +19,7 @@ from pathlib import Path
 from .facts import Failed, facts
 from .healing import reindex
 from .identity import identify, reload
+from .relay import relay
 from .status import status
 from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
 
@@ -42,6 +44,8 @@ def main(*words: str) -> None:
                 expel(host)
             case ("reindex",):
                 reindex(Path(facts().copy))
+            case ("relay", port):
+                relay(int(port))
             case ("mount", unit):
                 mount(unit)
             case ("folder", unit, path, number):
