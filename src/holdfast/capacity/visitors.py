@@ -80,6 +80,10 @@ class Visitors:
         issuer.begin(rate_per_s, partial(self._visit, timeout_s=patience_s), time.monotonic())
         await asyncio.sleep(duration_s)
         await issuer.stop(patience_s + LOST_S, lambda: None)
+        return self.seen()
+
+    def seen(self) -> Tally:
+        """Count the visits that have ended since the present rate began."""
         return tally(self._visits, self._limit_s)
 
     async def _visit(self, number: int, due_s: float, timeout_s: float = 0.0) -> None:

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from holdfast.capacity.measure import Capacity, CapacityTest
+from holdfast.capacity.steady import Tally
 from holdfast.capacity.visitors import Visitors
 from holdfast.cli.common import (
     CLUSTER_FILE,
@@ -35,6 +36,7 @@ from holdfast.views.page import Page
 
 # Visitors share so many connections, and keep them: else a short delay brings a storm of new ones, which is a delay.
 CONNECTIONS = 64
+FOR_S = 60.0
 
 
 def load(
@@ -52,7 +54,9 @@ def load(
         float | None,
         typer.Option("--rate", min=0.1, help="Hold so many requests a second instead, and count those that fail."),
     ] = None,
-    duration_s: Annotated[float, typer.Option("--for", min=1, help="Seconds for which --rate is held.")] = 60.0,
+    for_s: Annotated[
+        float | None, typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {FOR_S:g} unless given.")
+    ] = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
@@ -63,6 +67,8 @@ def load(
     """
     if rate_per_s and failures:
         raise UsageError("--rate and --failures do not go together: with --rate, you make the failure yourself")
+    if for_s and not rate_per_s:
+        raise UsageError("--for says how long a rate is held: give --rate, too")
     design = open_design(file)
     visited = _visited(file, design, app)
     environment = environment_of(file, design)
@@ -75,8 +81,7 @@ def load(
         try:
             what = await visitors.arrive()
             if rate_per_s:
-                say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
-                seen = await visitors.stay(rate_per_s, duration_s)
+                seen = await _stay(visitors, rate_per_s, for_s or FOR_S)
                 figures = {"visitors": what, "rate_per_s": rate_per_s, "tally": plain(seen)}
                 return figures, tally_lines(seen, what, within_s)
             found = await _measure(file, environment, visitors, failures)
@@ -97,6 +102,17 @@ def load(
     emit(output, data | figures, lines)
     if environment.hypervisor:
         say("These machines share the processors of this computer, with the visitors. Servers of their own do more.")
+
+
+async def _stay(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
+    """Hold a rate; who ends that early with Ctrl-C still hears what visitors noticed."""
+    say(f"{rate_per_s:g} requests a second for {duration_s:g} s")
+    try:
+        return await visitors.stay(rate_per_s, duration_s)
+    except asyncio.CancelledError:
+        seen = visitors.seen()
+        say(f"until now {seen.failed:,} of {seen.requests:,} requests failed, and {seen.late:,} more were late")
+        raise
 
 
 async def _measure(file: Path, environment: Environment, visitors: Visitors, failures: bool) -> list[Capacity]:
