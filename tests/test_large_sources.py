@@ -1,15 +1,20 @@
 """A large source travels in parts, and later only those that changed do."""
 
+import base64
 import io
+import json
+import shutil
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 
 import pytest
 
 from holdfast.design.load import source_digest, source_files
 from holdfast.runner import releases
-from holdfast.runner.onhost import unpack
-from holdfast.runner.onhost.basics import BUNDLES, LARGE_BYTES, PIECES
-from holdfast.runner.releases import Releases, pieces_of
+from holdfast.runner.onhost import build, pieces, unpack
+from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES
+from holdfast.runner.releases import Releases, packed, pieces_of, split
 
 KIB = 1024
 
@@ -19,7 +24,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A site with 200 small files in 20 directories, a large one, a program and a link."""
     monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", tmp_path / "ledger.json")
     monkeypatch.setattr(releases, "_SHARED_FROM_BYTES", 512 * KIB)
-    monkeypatch.setattr(releases, "_BUNDLE_BYTES", 128 * KIB)
+    monkeypatch.setattr(pieces, "BUNDLE_BYTES", 128 * KIB)
     root = tmp_path / "site"
     for number in range(200):
         path = root / f"d{number % 20}" / f"{number}.php"
@@ -85,8 +90,43 @@ def test_a_small_source_travels_whole(site: Path, monkeypatch: pytest.MonkeyPatc
     assert (contents(there), parts) == (contents(site), 0)
 
 
-def test_one_large_directory_is_no_single_bundle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(releases, "_BUNDLE_BYTES", 16 * KIB)
-    (picture := tmp_path / "picture").write_bytes(bytes(KIB))
-    found = releases.bundles((f"pictures/{number}", picture, 0o644) for number in range(200))
-    assert max(map(len, found.values())) < 32
+def test_one_large_directory_is_no_single_bundle() -> None:
+    found = pieces.bundles({f"pictures/{number}": 100 * KIB for number in range(3000)})
+    assert max(map(len, found.values())) < 200
+
+
+def test_a_server_that_builds_gets_the_source_in_pieces(site: Path, tmp_path: Path) -> None:
+    (kept := tmp_path / PIECES).mkdir()
+    (kept / "former").touch()
+    parts = split(source_files(site), tmp_path)
+    for piece, file in parts.pieces.items():
+        unpack.put(kept / piece, io.BytesIO(packed([file])))
+    (own := tmp_path / "own").mkdir()
+    build.lay_out(io.BytesIO(packed(parts.rest)), dict(parts.names), kept, own)
+    assert source_digest(own) == source_digest(site)
+    assert (own / "media/film").stat().st_nlink == 1, "the build may change its files, and not those of the next"
+    assert {path.name for path in kept.iterdir()} == set(parts.pieces)
+
+
+def test_of_what_was_built_only_what_changed_travels(
+    site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    store = Releases(tmp_path / "store")
+
+    def built() -> int:
+        own = shutil.copytree(site, tmp_path / "own", symlinks=True)
+        build.send_release(own, (), store.there())
+        shutil.rmtree(own)
+        events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+        for part, chunks in groupby(events, itemgetter("part")):
+            with store.receiving(source_digest(site) if part == "release" else part) as file:
+                file.writelines(base64.b64decode(each["data"]) for each in chunks)
+        assert contents(released(site, monkeypatch)[0]) == contents(site)
+        return len({each["part"] for each in events} - {"release"})
+
+    monkeypatch.setattr(build, "FOLDER", tmp_path / "build")
+    assert built() > 5
+    for path in site.rglob("*.php"):
+        path.touch()
+    (site / "d3/3.php").write_text("new")
+    assert built() == 1

@@ -16,8 +16,9 @@ import pytest
 from holdfast.drills.priority import AUTOGROUP
 from holdfast.runner import agent
 from holdfast.runner.onhost import act, basics, look, unpack
-from holdfast.runner.onhost.basics import PIECES, Failed
+from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.ledger import read_ledger, write_ledger
+from holdfast.runner.onhost.pieces import PIECES
 
 Data = dict[str, Any]
 NO_UNIT = {"unit": "", "effect": "none"}

@@ -24,7 +24,8 @@ from typing import Any
 import pytest
 
 from holdfast.runner.onhost import act, build, files, look, unpack
-from holdfast.runner.onhost.basics import LARGE_BYTES, PIECES, Failed
+from holdfast.runner.onhost.basics import Failed
+from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
 
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
@@ -324,19 +325,19 @@ def test_a_piece_is_what_its_name_says(tmp_path: Path) -> None:
 def test_a_build_that_leaves_our_own_list_ends_there(tmp_path: Path) -> None:
     """It was a way to root: the list was written into the directory, through whatever had that name."""
     (tmp_path / "film").write_bytes(b"x" * LARGE_BYTES)
-    assert list(build.pieces(tmp_path)) == ["film"]
+    assert list(build.take_pieces(tmp_path, tmp_path)) == ["film"]
     (tmp_path / PIECES).symlink_to(tmp_path / "taken")
     with pytest.raises(Failed, match=rf"left something called {PIECES} in .*rm -r {PIECES}"):
-        build.pieces(tmp_path)
+        build.take_pieces(tmp_path, tmp_path)
     (tmp_path / PIECES).unlink()
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(Failed, match="'pipe', which is no file"):
-        build.pieces(tmp_path)
+        build.take_pieces(tmp_path, tmp_path)
     (tmp_path / "pipe").unlink()
     with (tmp_path / "holes").open("wb") as file:
         file.truncate(2**43)
     with pytest.raises(Failed, match="the largest file is 'holes'"):
-        build.pieces(tmp_path)
+        build.take_pieces(tmp_path, tmp_path)
 
 
 def let_everybody_in(folder: Path) -> None:
@@ -365,6 +366,8 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
             "finish": [],
             "environment": {},
             "there": [],
+            "source": str(tmp_path / "source"),
+            "pieces": {},
         }
         build.finish(tmp_path, None, request, packed(("page", "text")))
         events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]

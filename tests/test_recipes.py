@@ -14,8 +14,8 @@ from holdfast.design.load import load, recipe_of, release_of
 from holdfast.model.recipe import MEANWHILE, Recipe, contents, places, release_name
 from holdfast.model.watch import Output
 from holdfast.runner.builds import Build, build
-from holdfast.runner.onhost.basics import PIECES
 from holdfast.runner.onhost.build import GIVEN
+from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, packed
 from holdfast.runner.site import RunError
 from holdfast.wire.fake import FakeWire
@@ -169,7 +169,7 @@ def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
     events = [{"event": "data", "part": name, "data": base64.b64encode(data).decode()} for name, data in parts]
     text = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
     wire, releases = FakeWire("a", lambda *_: Output(0, text)), Releases(folder)
-    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), b"", {})
+    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {})
     asyncio.run(build("a", wire, what, releases, lambda _: None))
     return releases
 

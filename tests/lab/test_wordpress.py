@@ -150,26 +150,28 @@ def test_readers_and_editors_hardly_notice_that_a_server_dies(
         assert longest_s < WAIT_S
 
 
-def test_of_a_large_site_only_the_changes_travel(blog: LabCluster, measured: Measured) -> None:
-    """WordPress is in the folder now, as with its makers' archive: what a build makes would travel whole."""
+@pytest.mark.parametrize("kind", ["built", "unpacked"])
+def test_of_a_large_site_only_the_changes_travel(blog: LabCluster, measured: Measured, kind: str) -> None:
+    """With the example's build, and with WordPress in the folder, as from its makers' archive."""
 
     def release() -> float:
         begun_s = time.monotonic()
         blog.holdfast("release", "-y", timeout_s=900)
         return time.monotonic() - begun_s
 
-    pack = blog.lab.shell_argv("a", ("sh", "-c", PACK))
-    packed = subprocess.run(pack, capture_output=True, check=True).stdout
-    subprocess.run(["tar", "--extract", "--skip-old-files"], input=packed, cwd=blog.folder / "site", check=True)
-    blog.file.write_text(re.sub(r"(?m)^ +build(_packages)?: .*\n", "", blog.file.read_text()))
-    blog.holdfast("apply", "-y")
+    if kind == "unpacked":
+        pack = blog.lab.shell_argv("a", ("sh", "-c", PACK))
+        packed = subprocess.run(pack, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "--extract", "--skip-old-files"], input=packed, cwd=blog.folder / "site", check=True)
+        blog.file.write_text(re.sub(r"(?m)^ +build(_packages)?: .*\n", "", blog.file.read_text()))
+        blog.holdfast("apply", "-y")
     plugin = blog.folder / "site/wp-content/plugins/large"
-    plugin.mkdir(parents=True)
+    plugin.mkdir(parents=True, exist_ok=True)
     for number in range(3000):
         (plugin / f"{number}.png").write_bytes(os.urandom(105_000))
     measured("300 MiB of new files were live after (s)", release())
-    (plugin / "1500.txt").write_text("changed")
+    (plugin / "1500.txt").write_text(kind)
     measured("one more file was live after (s)", took_s := release())
     for host in blog.hosts:
-        assert blog.inside(host, "sh", "-c", f"{IN_RELEASE}; cat wp-content/plugins/large/1500.txt") == "changed"
+        assert blog.inside(host, "sh", "-c", f"{IN_RELEASE}; cat wp-content/plugins/large/1500.txt") == kind
     measured.computed_within(took_s, RELEASE_S)

@@ -19,7 +19,7 @@ from holdfast.model.parts import PICTURE
 from holdfast.model.recipe import contents
 from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.releases import Releases, packed
+from holdfast.runner.releases import Releases
 from holdfast.runner.site import RunError
 from holdfast.runner.site_switch import in_charge, keepers
 from holdfast.runner.transition import read_layout
@@ -102,8 +102,7 @@ def build_missing(cluster: Cluster) -> None:
         if recipe and not set(missing).isdisjoint(recipe.made(source.digest)):
             _refuse_change(file, spec, source)
             say(f"building {source.path}: {recipe.what}")
-            tree = packed(tree_of(file, spec, source))
-            asyncio.run(cluster.build(source.name, recipe, source.digest, tree))
+            asyncio.run(cluster.build(source.name, recipe, source.digest, tree_of(file, spec, source)))
 
 
 def open_design(file: Path) -> Design:

@@ -1,10 +1,11 @@
 """Having a server build a release; what comes of it is kept here, from where every server gets it."""
 
 import base64
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import BinaryIO
 
 from holdfast.model.event import Event
@@ -12,12 +13,13 @@ from holdfast.model.quoting import systemd_value
 from holdfast.model.recipe import Recipe, contents, places
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError
-from holdfast.runner.onhost.basics import PIECE
-from holdfast.runner.releases import Releases, is_piece, pieces_of
+from holdfast.runner.delivery import Tell, send_pieces
+from holdfast.runner.onhost.build import FOLDER
+from holdfast.runner.onhost.pieces import PIECE
+from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, packed, pieces_of, split
 from holdfast.runner.site import RunError
 from holdfast.wire.base import Wire
 
-Tell = Callable[[Event], None]
 # What a server sends goes to all others: one that was taken over is not to reach them that way.
 DISTRUST = "nothing of it is kept. Look who is on that server before you build there again"
 
@@ -26,13 +28,13 @@ DISTRUST = "nothing of it is kept. Look who is on that server before you build t
 class Build:
     """What it takes to make a release.
 
-    ``source``: the directory of the application, packed. ``given``: variables for the commands that nobody else may
+    ``source``: the files of the application. ``given``: variables for the commands that nobody else may
     see, such as the password of a registry.
     """
 
     release: str
     recipe: Recipe
-    source: bytes
+    source: Tree
     given: Mapping[str, str]
 
 
@@ -45,12 +47,16 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
     wishes = {"wanted": wanted, "there": sorted(there)}
     folders = dict(zip(("own", "needed"), places(what.recipe.home, what.release), strict=True))
     given = "".join(f"{name}={systemd_value(text)}\n" for name, text in what.given.items())
-    request = asdict(what.recipe) | folders | wishes | {"given": given, "size_bytes": len(what.source)}
+    request = asdict(what.recipe) | folders | wishes | {"given": given}
     with ExitStack() as stack:
         # What comes first is put in place last: a release is there when all that it names is.
         files: dict[str, BinaryIO] = {}
         try:
-            async for event in agent.events(wire, "build", request, agent.once(what.source)):
+            place = f"{FOLDER}/sources/{Path(what.recipe.home).name}/next"
+            parts = await _send_pieces(host, wire, place, what.source if "release" in wanted else (), tell)
+            rest = packed(parts.rest)
+            request |= {"source": place, "pieces": parts.names, "size_bytes": len(rest)}
+            async for event in agent.events(wire, "build", request, agent.once(rest)):
                 if event["event"] == "data":
                     part: str = event["part"]
                     if part not in files:
@@ -64,6 +70,20 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
             raise RunError(f"{host}: {error}\nnothing was changed") from None
         for part, file in files.items():
             file.flush()
-            place = Path(file.name)
-            if not is_piece(part, place) if part not in digests else pieces_of(place) and part == "dependencies":
+            path = Path(file.name)
+            if not is_piece(part, path) if part not in digests else pieces_of(path) and part == "dependencies":
                 raise RunError(f"{host} sent {part} with a content that it cannot have: {DISTRUST}")
+
+
+async def _send_pieces(host: str, wire: Wire, place: str, source: Tree, tell: Tell) -> Split:
+    """Bring the pieces of a source to the server that builds it, and return its parts. Raises AskError."""
+    with TemporaryDirectory() as name:
+        parts, outgoing = split(source, Path(name)), Path(name, "outgoing")
+
+        def packed_piece(piece: str) -> Path:
+            with outgoing.open("wb") as file:
+                pack([parts.pieces[piece]], file)
+            return outgoing
+
+        await send_pieces(host, wire, place, parts.pieces, packed_piece, tell)
+    return parts

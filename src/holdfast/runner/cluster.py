@@ -27,7 +27,7 @@ from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, obser
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import Fit, Operation, Patch, Restart
 from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
-from holdfast.runner.releases import Releases
+from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.site import RunError, Site, UnreachableError
 from holdfast.runner.state import Stamp
@@ -70,7 +70,7 @@ class Cluster:
         async with self._fleet() as fleet:
             return await self._plan_on(fleet)
 
-    async def build(self, layer: str, recipe: Recipe, release: str, source: bytes) -> None:
+    async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
         """Have a host of an application make a release; see `builds.build`. Raises RunError, UnreachableError."""
         async with self._fleet() as fleet:
             _refuse_silence(fleet.wires, fleet.unreachable)

@@ -3,17 +3,15 @@
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from itertools import dropwhile
-from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
 from holdfast import __version__
 from holdfast.design.design import Design
-from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
 from holdfast.model.watch import Reading, State
-from holdfast.runner import agent
+from holdfast.runner import agent, delivery
 from holdfast.runner.agent import AskError
 from holdfast.runner.drain import drained
 from holdfast.runner.fleet import Fleet, look
@@ -347,24 +345,10 @@ async def act_on_hosts(
 
 async def _unpack(site: Site, host: str, archive: Archive) -> None:
     """Have a host unpack an archive. Raises RunError naming the machine and the reason."""
-    packed = site.packed(archive.digest)
-    wire, pieces = site.fleet.wires[host], pieces_of(packed)
-    request = {"path": archive.path, "beside": archive.beside}
-    sent_bytes = 0
-
-    async def send(path: Path, **more: str) -> None:
-        nonlocal sent_bytes
-        sent_bytes += path.stat().st_size
-        await agent.ask(wire, "unpack", request | more | {"size_bytes": path.stat().st_size}, agent.from_file(path))
-
+    wire, packed = site.fleet.wires[host], site.packed(archive.digest)
     try:
-        # Large files that an earlier release had are there.
-        asked = await agent.ask(wire, "unpack", request | {"pieces": sorted(pieces)}) if pieces else {"missing": ()}
-        for number, piece in enumerate(asked["missing"], 1):
-            await send(site.packed(piece), piece=piece)
-            words = f"{host}: part {number} of {len(asked['missing'])} of the release is there"
-            site.tell(Event(f"{words}, {sent_bytes / 1e6:.0f} MB so far", waiting=True))
-        await send(packed)
+        await delivery.send_pieces(host, wire, archive.path, pieces_of(packed), site.packed, site.tell)
+        await delivery.send(wire, packed, path=archive.path, beside=archive.beside)
     except (AskError, WireError) as error:
         raise RunError(f"{host}: {error}") from error
 

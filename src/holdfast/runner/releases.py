@@ -5,7 +5,6 @@ import io
 import json
 import os
 import tarfile
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,8 +15,9 @@ from typing import Any, BinaryIO
 
 from holdfast.design.load import TRIED, release_file
 from holdfast.model.recipe import contents
-from holdfast.runner.onhost.basics import BUNDLES, LARGE_BYTES, PIECE, PIECES, Failed
+from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.files import extract_here
+from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE, PIECES, bundles, piece_name
 from holdfast.runner.site import RunError
 from holdfast.runner.vault import FOLDER, private_folder
 
@@ -26,10 +26,19 @@ Tree = Iterable[File]
 KEPT = 5
 _BLOCK_BYTES = 2**20
 # A source from this size on travels in parts, and later only those that changed do.
-_SHARED_FROM_BYTES, _BUNDLE_BYTES = 32 * 2**20, 16 * 2**20
+_SHARED_FROM_BYTES = 32 * 2**20
 # Twice as fast as the usual one, for a few per cent more.
 _LEVEL = 4
 _SUFFIX = ".tar.gz"
+
+
+@dataclass(frozen=True, slots=True)
+class Split:
+    """A directory in parts. ``names``: its large files and bundles, each with its piece. ``rest``: all others."""
+
+    names: Mapping[str, str]
+    pieces: Mapping[str, File]
+    rest: tuple[File, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,31 +72,14 @@ class Releases:
             pack(self._apart(files, Path(name)) if shares else files, file)
 
     def _apart(self, files: Tree, folder: Path) -> Tree:
-        """Store large files, and small ones in bundles; return what is left, with the list of those."""
-        names, small, left = {}, {}, []
-        for each in files:
-            name, path, mode = each
-            if path.is_symlink():
-                left.append(each)
-            elif path.stat().st_size >= LARGE_BYTES:
-                names[name] = self._keep_piece(path, mode)
-            else:
-                small[name] = each
-        for number, bundle in bundles(small.values()).items():
-            own = folder / number
-            with own.open("wb") as file:
-                pack(bundle, file)
-            names[f"{BUNDLES}{number}"] = self._keep_piece(own, 0o644)
-        (folder / PIECES).write_text(json.dumps(names))
-        return ((PIECES, folder / PIECES, 0o644), *left)
-
-    def _keep_piece(self, path: Path, mode: int) -> str:
-        with path.open("rb") as file:
-            piece = file_digest(file, "sha256").hexdigest() + ("x" if mode & 0o100 else "")
-        if not self._path(piece).exists():
-            with self.receiving(piece) as file:
-                pack([(piece, path, mode)], file)
-        return piece
+        """Store the pieces that are new; return what is left, with the list of all."""
+        parts = split(files, folder)
+        for piece, file in parts.pieces.items():
+            if not self._path(piece).exists():
+                with self.receiving(piece) as fresh:
+                    pack([file], fresh)
+        (folder / PIECES).write_text(json.dumps(parts.names))
+        return ((PIECES, folder / PIECES, 0o644), *parts.rest)
 
     @contextmanager
     def receiving(self, digest: str) -> Iterator[BinaryIO]:
@@ -202,23 +194,24 @@ def is_piece(name: str, packed: Path) -> bool:
     return file is not None and whole.hexdigest() == name.removesuffix("x")
 
 
-def bundles(small: Tree) -> dict[str, list[File]]:
-    """Share files out by their directories: a change in one of them changes one bundle, and leaves the others.
+def split(tree: Tree, folder: Path) -> Split:
+    """Take the pieces out of a directory; the bundles are written into ``folder``."""
+    rest = {each[0]: each for each in tree}
+    sizes = {name: path.stat().st_size for name, path, _ in rest.values() if not path.is_symlink()}
+    apart = [rest.pop(name) for name, size in sizes.items() if size >= LARGE_BYTES]
+    for name, members in bundles(sizes).items():
+        own = folder / PurePath(name).name
+        # Not compressed: most are only written to learn that they have not changed.
+        with tarfile.open(own, "w") as tar:
+            _add([rest.pop(each) for each in members], tar)
+        apart.append((name, own, 0o644))
+    names = {name: _piece_of(path, mode) for name, path, mode in apart}
+    return Split(names, {names[name]: (names[name], path, mode) for name, path, mode in apart}, tuple(rest.values()))
 
-    A directory that is larger than a bundle, such as a shop's pictures, is shared out file by file.
-    """
-    files, sizes = tuple(small), Counter[PurePath]()
-    for name, path, _ in files:
-        sizes[PurePath(name).parent] += path.stat().st_size
-    # A power of two: a source that grows a little is shared out as before.
-    parts = 1 << (sizes.total() // _BUNDLE_BYTES).bit_length()
-    found: dict[str, list[File]] = {}
-    for each in files:
-        folder = PurePath(each[0]).parent
-        key = each[0] if sizes[folder] > _BUNDLE_BYTES else str(folder)
-        number = int(sha256(key.encode(errors="surrogateescape")).hexdigest(), 16) % parts
-        found.setdefault(str(number), []).append(each)
-    return found
+
+def _piece_of(path: Path, mode: int) -> str:
+    with path.open("rb") as file:
+        return piece_name(file_digest(file, "sha256").hexdigest(), mode)
 
 
 def packed(tree: Tree) -> bytes:
@@ -232,13 +225,17 @@ def pack(tree: Tree, file: BinaryIO) -> None:
     """Write a gzipped tar of files (name, path, mode): the same bytes for the same content."""
     zipped = gzip.GzipFile(filename="", fileobj=file, mode="wb", compresslevel=_LEVEL, mtime=0)
     with zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
-        for name, path, mode in sorted(tree, key=lambda each: each[0] != PIECES):
-            info = tarfile.TarInfo(name)
-            info.mode = 0o755 if mode & 0o100 else 0o644
-            if path.is_symlink():
-                info.type, info.linkname = tarfile.SYMTYPE, str(path.readlink())
-                tar.addfile(info)
-                continue
-            with path.open("rb") as data:
-                info.size = os.fstat(data.fileno()).st_size
-                tar.addfile(info, data)
+        _add(sorted(tree, key=lambda each: each[0] != PIECES), tar)
+
+
+def _add(tree: Tree, tar: tarfile.TarFile) -> None:
+    for name, path, mode in tree:
+        info = tarfile.TarInfo(name)
+        info.mode = 0o755 if mode & 0o100 else 0o644
+        if path.is_symlink():
+            info.type, info.linkname = tarfile.SYMTYPE, str(path.readlink())
+            tar.addfile(info)
+            continue
+        with path.open("rb") as data:
+            info.size = os.fstat(data.fileno()).st_size
+            tar.addfile(info, data)

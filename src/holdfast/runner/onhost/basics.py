@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 from contextlib import suppress
@@ -13,13 +12,6 @@ from typing import Any
 LOOKING_NICE = 5
 # While somebody has it, who that is stands in it.
 LOCK = Path("/run/holdfast-apply.lock")
-# The file of a release that names those of its files that are kept apart, and each by its content.
-PIECES = ".pieces"
-# What such a content is called: its SHA-256, with an x for a file that can be run.
-PIECE = re.compile("[0-9a-f]{64}x?")
-LARGE_BYTES = 2**20
-# Below it a release has its small files, when they are many: archives, each of them a large file like others.
-BUNDLES = ".bundles/"
 Data = dict[str, Any]
 
 

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import IO, TextIO
 
 from holdfast.runner.onhost import packages as apt
-from holdfast.runner.onhost.basics import LARGE_BYTES, PIECES, Data, Failed, must, run, say
+from holdfast.runner.onhost.basics import Data, Failed, must, run, say
 from holdfast.runner.onhost.files import (
     NOBODY,
+    copy,
     digest_of,
-    extract,
     give,
     hard_link,
     is_file,
@@ -37,6 +37,8 @@ from holdfast.runner.onhost.files import (
     scratch,
 )
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger
+from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, bundles, piece_name
+from holdfast.runner.onhost.unpack import extract_with_bundles
 
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
@@ -56,15 +58,16 @@ SAFE = (
 )
 # Customers come first.
 ASIDE = ("Nice=19", "CPUWeight=idle", "IOSchedulingClass=idle", "OOMScoreAdjust=900", "MemoryMax=70%")
+TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def answer(request: Data) -> Data:
     """Make what is ``wanted``, "dependencies" or "release" or both, and send it back in parts. Raises Failed.
 
-    Large files of a release come after it, each on its own, but for those that are ``there``.
+    The pieces of a release come after it, each on its own, but for those that are ``there``.
     The other words are those of a `Recipe`, ``own`` and ``needed`` the places of both on servers. The directory of
-    the application comes over standard input, packed.
+    the application comes over standard input, packed, but for its ``pieces``: they are beside ``source``.
     """
     make_folder(FOLDER, 0o700, 0, 0)
     with received(FOLDER, request["size_bytes"]) as source, locking(FOLDER / "lock") as lock:
@@ -173,8 +176,7 @@ def finish(root: Path, needed: Path | None, request: Data, source: IO[bytes]) ->
     remove(own)
     make_folder(own, 0o755, 0, 0)
     try:
-        with tarfile.open(fileobj=source) as tar:
-            extract(tar, own)
+        lay_out(source, request["pieces"], Path(request["source"]).with_name(PIECES), own)
         links = [each.name for each in needed.iterdir() if each.is_dir()] if needed else []
         for name in links:
             link(own / name, f"{request['needed']}/{name}")
@@ -183,27 +185,51 @@ def finish(root: Path, needed: Path | None, request: Data, source: IO[bytes]) ->
         programs = [f"{request['own']}/{each}" for each in (".venv/bin", "node_modules/.bin")]
         search = ":".join((*programs, SYSTEM_PATH))
         shell(root, request["own"], request["finish"], request["environment"], search, request["on_server"])
-        apart = pieces(own)
-        # Its own folder: nothing is written where the commands were.
-        with scratch(FOLDER) as alone:
-            replace(alone / PIECES, json.dumps(apart).encode(), 0o644, 0, 0)
-            send("release", own, (*links, *apart), alone / PIECES)
-        new = {piece: own / name for name, piece in apart.items() if piece not in request["there"]}
-        for piece, path in new.items():
-            with scratch(FOLDER) as alone:
-                hard_link(alone / piece, path)
-                send(piece, alone, ())
+        send_release(own, links, request["there"])
     finally:
         remove(own)
 
 
-def pieces(folder: Path) -> dict[str, str]:
-    """Return what each large file is called when it is kept apart: releases that have the same one share it."""
-    return {
-        str(path.relative_to(folder)): digest_of(path) + ("x" if found.st_mode & 0o100 else "")
-        for path, found in examined(folder)
-        if found.st_size >= LARGE_BYTES
-    }
+def lay_out(source: IO[bytes], names: dict[str, str], kept: Path, own: Path) -> None:
+    """Unpack a source with copies of its pieces; those stay in ``kept`` for the next build. Raises Failed."""
+    with tarfile.open(fileobj=source) as tar:
+        extract_with_bundles(tar, own, names, kept)
+    for name, piece in names.items():
+        if not name.startswith(BUNDLES):
+            copy(kept / piece, own / name)
+    for old in set(kept.glob("*")) - {kept / piece for piece in names.values()}:
+        remove(old)
+
+
+def send_release(own: Path, without: Iterable[str], there: Iterable[str]) -> None:
+    """Send what a build has left, and then its pieces but for those that are ``there``. Raises Failed."""
+    # Its own folder: nothing is written where the commands were.
+    with scratch(FOLDER) as alone:
+        apart = take_pieces(own, alone)
+        names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in apart.items()}
+        replace(alone / PIECES, json.dumps(names).encode(), 0o644, 0, 0)
+        send("release", own, (*without, *apart), alone / PIECES)
+        paths = {piece: apart[name] for name, piece in names.items()}
+        for piece in sorted(paths.keys() - set(there)):
+            with scratch(FOLDER) as single:
+                hard_link(single / piece, paths[piece])
+                send(piece, single, ())
+
+
+def take_pieces(own: Path, folder: Path) -> dict[str, Path]:
+    """Return the large files of a directory, and the bundles in ``folder`` to which its small files have moved.
+
+    Raises Failed.
+    """
+    sizes = {str(path.relative_to(own)): found.st_size for path, found in examined(own)}
+    apart = {name: own / name for name, size in sizes.items() if size >= LARGE_BYTES}
+    for name, members in bundles(sizes).items():
+        apart[name] = folder / Path(name).name
+        argv = [*TAR, f"--file={apart[name]}", "--mtime=@0", f"--directory={own}", "--remove-files"]
+        listed = b"\0".join(map(os.fsencode, members))
+        if subprocess.run([*argv, "--null", "--files-from=-"], input=listed, check=False).returncode:
+            raise Failed("what was built could not be bundled")
+    return apart
 
 
 def examined(folder: Path) -> list[tuple[Path, os.stat_result]]:
@@ -284,8 +310,7 @@ def send(name: str, folder: Path, without: Iterable[str], first: Path | None = N
 
     Raises Failed.
     """
-    argv = ["tar", "--create", "--use-compress-program=gzip -1", "--sort=name", "--hard-dereference"]
-    argv += ["--no-wildcards", "--owner=0", "--group=0", "--numeric-owner"]
+    argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []
     argv += [f"--directory={folder}", *(f"--exclude=./{each}" for each in without), "."]
     with subprocess.Popen(argv, stdout=subprocess.PIPE) as process:

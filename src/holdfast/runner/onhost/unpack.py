@@ -10,11 +10,12 @@ import hashlib
 import json
 import os
 import tarfile
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
-from holdfast.runner.onhost.basics import BUNDLES, PIECE, PIECES, Data, Failed
+from holdfast.runner.onhost.basics import Data, Failed
 from holdfast.runner.onhost.files import (
     drafted,
     extract,
@@ -30,6 +31,7 @@ from holdfast.runner.onhost.files import (
     replacing,
 )
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
+from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES
 
 ARCHIVES_KEPT = 5
 _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
@@ -83,12 +85,9 @@ def unpack(ledger: Data, part: Data, file: IO[bytes]) -> None:
     path = Path(part["path"])
     pieces = path.parent / PIECES
     with drafted(path) as fresh:
-        with ExitStack() as stack:
-            archive = stack.enter_context(tarfile.open(fileobj=file))
+        with tarfile.open(fileobj=file) as archive:
             names = pieces_in(archive)
-            files = [reading(pieces / piece) for name, piece in names.items() if name.startswith(BUNDLES)]
-            bundles = [stack.enter_context(tarfile.open(fileobj=stack.enter_context(each))) for each in files]
-            extract(archive, fresh, *bundles)
+            extract_with_bundles(archive, fresh, names, pieces)
         for name, piece in names.items():
             hard_link(fresh / name, pieces / piece)
         for each in Path(part["beside"]).iterdir() if part["beside"] else ():
@@ -97,6 +96,13 @@ def unpack(ledger: Data, part: Data, file: IO[bytes]) -> None:
         make_folder(fresh, 0o755, os.geteuid(), os.getegid())
     ledger["archives"] = [*(each for each in ledger["archives"] if each != part["path"]), part["path"]]
     forget_archives(ledger)
+
+
+def extract_with_bundles(archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces: Path) -> None:
+    """Unpack an archive, and the bundles among ``names``, which lie in the directory ``pieces``. Raises Failed."""
+    with ExitStack() as stack:
+        files = (reading(pieces / piece) for name, piece in names.items() if name.startswith(BUNDLES))
+        extract(archive, folder, *(stack.enter_context(tarfile.open(fileobj=stack.enter_context(f))) for f in files))
 
 
 def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
