@@ -20,6 +20,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import urlsplit
 
+SERVICES = Path("/sys/fs/cgroup/system.slice")
 URL = urlsplit(os.environ.get("DATABASE_URL", ""))
 LOGIN = {"host": URL.hostname, "port": URL.port, "user": URL.username, "password": URL.password, "db": URL.path[1:]}
 
@@ -27,7 +28,7 @@ LOGIN = {"host": URL.hostname, "port": URL.port, "user": URL.username, "password
 def used(*units: str) -> tuple[float, float]:
     """Memory is without mapped files: lab machines share those, and the kernel can drop them."""
     cpu_us, memory_kb = 0, 0
-    for group in (found for unit in units for found in Path("/sys/fs/cgroup/system.slice").glob(f"{unit}.service")):
+    for group in (found for unit in units for found in SERVICES.glob(f"**/{unit}.service")):
         cpu_us += int((group / "cpu.stat").read_text().split()[1])
         for process in (group / "cgroup.procs").read_text().split():
             with suppress(OSError):

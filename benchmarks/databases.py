@@ -40,7 +40,7 @@ HOSTS = ("a", "b", "c")
 CLIENT = Path(__file__).with_name("database_client.py").read_text()
 IDLE_S, BUSY_S, FAULT_S, HEALTHY_S = 30, 10, 5, 180
 SYSBENCH = ("sysbench", "--table-size=50000", "--rand-type=uniform", "--threads=8", f"--time={BUSY_S}")
-FILES = ("glusterd", "holdfast-files")
+FILES = ("glusterd", "holdfast-files", "holdfast-files-relay@*")
 KILL, POWER, SWITCHOVER = "the leading server's process is killed", "its host loses power", "switchover"
 # A row of the table, its column, and one value.
 Figures = Iterator[tuple[str, str, float]]
