@@ -125,6 +125,8 @@ def test_of_what_was_built_only_what_changed_travels(
         return len({each["part"] for each in events} - {"release"})
 
     monkeypatch.setattr(build, "FOLDER", tmp_path / "build")
+    for name in ("--version", "two\nlines", "back\\slash", "caf\udce9"):
+        (site / name).write_text("odd")
     assert built() > 5
     for path in site.rglob("*.php"):
         path.touch()

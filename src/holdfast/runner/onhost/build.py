@@ -225,10 +225,11 @@ def take_pieces(own: Path, folder: Path) -> dict[str, Path]:
     apart = {name: own / name for name, size in sizes.items() if size >= LARGE_BYTES}
     for name, members in bundles(sizes).items():
         apart[name] = folder / Path(name).name
-        argv = [*TAR, f"--file={apart[name]}", "--mtime=@0", f"--directory={own}", "--remove-files"]
-        listed = b"\0".join(map(os.fsencode, members))
-        if subprocess.run([*argv, "--null", "--files-from=-"], input=listed, check=False).returncode:
-            raise Failed("what was built could not be bundled")
+        argv = [*TAR, f"--file={apart[name]}", "--mtime=@0", f"--directory={own}", "--null", "--files-from=-"]
+        if code := subprocess.run(argv, input=b"\0".join(map(os.fsencode, members)), check=False).returncode:
+            raise Failed(f"what was built could not be bundled (exit code {code})")
+        for each in members:
+            remove(own / each)
     return apart
 
 
