@@ -95,6 +95,8 @@ def login_of(environment: str) -> dict[str, str]:
     known = {"PGHOST": url.hostname, "PGPORT": str(url.port), "PGUSER": url.username, "PGDATABASE": url.path[1:]}
     more = {f"PG{name.upper()}": value for name, value in parse_qsl(url.query)}
     found = {name: unquote(value) for name, value in known.items() if value}
+    # Else it looks for certificates in the user's home, and gives up where that belongs to a container.
+    found["HOME"] = "/nonexistent"
     return found | more | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
 
 
