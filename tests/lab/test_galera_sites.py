@@ -4,7 +4,7 @@ import json
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from itertools import pairwise
 from uuid import uuid4
@@ -53,11 +53,13 @@ def dumps(sites: LabCluster) -> str:
 
 
 def ask(method: str, name: str) -> object:
-    """Return what the album answers at south's address; None for an error."""
-    with closing(HTTPConnection(SOUTH, timeout=30)) as line, suppress(OSError, ValueError):
-        line.request(method, f"/{name}", name if method == "PUT" else None)
-        return json.load(line.getresponse())
-    return None
+    """Return what the album answers at south's address, or the error."""
+    with closing(HTTPConnection(SOUTH, timeout=30)) as line:
+        try:
+            line.request(method, f"/{name}", name if method == "PUT" else None)
+            return json.load(line.getresponse())
+        except (OSError, ValueError) as error:
+            return error
 
 
 @contextmanager
@@ -79,7 +81,7 @@ def uploading() -> Iterator[dict[str, float]]:
         over.set()
         thread.join()
     shown = ask("GET", "all")
-    assert isinstance(shown, dict)
+    assert isinstance(shown, dict), getattr(shown, "doc", shown)
     assert [name for name in acknowledged if shown.get(name) != name] == []
 
 
@@ -104,7 +106,7 @@ def test_a_lost_site_keeps_what_only_it_had_and_is_copied_anew(sites: LabCluster
         sites.power("off", *NORTH_HOSTS)
         begun = time.monotonic()
         switch(sites, "south", "--lost", "north")
-        seconds_until(lambda: ask("PUT", "after"))
+        seconds_until(lambda: ask("PUT", "after") == "after")
         measured("site lost: from the command to the first upload (s)", time.monotonic() - begun)
         sites.power("on", *NORTH_HOSTS)
         seconds_until(lambda: sql(sites, "a", "SHOW TABLES"), FOLLOWS_S)

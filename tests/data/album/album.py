@@ -38,7 +38,8 @@ class Page(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         names = ask("SELECT name FROM uploads") if self.path == "/all" else []
-        self.answer({name: (UPLOADS / name).read_text() for name in names})
+        # After the loss of a site, the last rows may have no file.
+        self.answer({name: (UPLOADS / name).read_text() for name in names if (UPLOADS / name).exists()})
 
     def answer(self, data: object) -> None:
         body = json.dumps(data).encode()
