@@ -1,6 +1,7 @@
 """Folders that all hosts of an application share: who keeps them, who may write, and what is in the way."""
 
 import json
+import os
 import subprocess
 from dataclasses import replace
 from itertools import count
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.gluster.readings import read_folder
+from holdfast.components.gluster.service.healing import INDEX, index_marked
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
@@ -132,6 +134,24 @@ def test_status_says_when_a_change_of_hosts_has_left_healing_paused(waiting: int
     answer = {"mounted": True, "copies": dict.fromkeys("abc", True), "waiting": waiting, "paused": True}
     reading = read_folder(Output(0, json.dumps(answer)), own="a")
     assert (reading.reason or reading.warning).endswith("run holdfast apply")
+
+
+def test_a_file_that_only_a_former_copy_lacked_does_not_wait_for_ever(tmp_path: Path) -> None:
+    """The healer never drops a file that it has finished before: `status` would count it, and `apply` wait for it."""
+    former, new = "user.afr.uploads-client-0", "user.afr.uploads-client-3"
+    files = {"lacked": {former: 1, new: 1}, "healed": {former: 1, new: 0}, "whole": {}}
+    for folder in (".glusterfs/0a/1b", INDEX):
+        (tmp_path / folder).mkdir(parents=True)
+    for name, marks in files.items():
+        file = tmp_path / ".glusterfs/0a/1b" / name
+        file.touch()
+        for mark, counter in marks.items():
+            try:
+                os.setxattr(file, mark, counter.to_bytes(12))
+            except OSError as error:
+                pytest.skip(f"this file system has no attributes: {error}")
+    index_marked(tmp_path, {new})
+    assert [each.name for each in (tmp_path / INDEX).iterdir()] == ["lacked"]
 
 
 @pytest.fixture

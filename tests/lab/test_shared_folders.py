@@ -116,3 +116,34 @@ def test_every_client_learns_who_replaces_a_dead_server(tmp_path_factory: pytest
         for host, client in clients.items():
             assert json.loads(site.inside(host, PROGRAM, "status"))["copies"] == dict.fromkeys("abd", True), host
             assert site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) == client
+
+
+def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFactory, measured: Measured) -> None:
+    """Its managing daemon once crashed while a host left, and took the process that serves the files along."""
+
+    def crash_on(verb: str) -> None:
+        hook = f"/var/lib/glusterd/hooks/1/{verb}/pre/S10crash"
+        site.inside("c", "install", "/dev/stdin", hook, stdin="#!/bin/sh\nrm $0; pkill -SEGV -x glusterd\n")
+
+    spec = SPEC.replace("13}", "13, d: 10.86.2.14}").replace("files}", "files, hosts: [a, b, c]}")
+    with own_cluster(tmp_path_factory, "folder", spec, "well") as site:
+        site.holdfast("apply", "-y", timeout_s=400)
+        site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "20")
+        serving = site.inside("c", "pidof", "glusterfsd")
+        site.inside("c", "sh", "-c", "pkill -SEGV -x glusterd; sleep 6")
+        assert site.inside("c", "pidof", "glusterfsd") == serving
+        site.inside("c", "sh", "-c", "pkill -SEGV -x glusterfsd; sleep 1")
+        measured("a copy whose process had crashed was served again after (s)", site.ready(within_s=120.0))
+
+        site.edit("[a, b, c]", "[b, c, d]")
+        crash_on("add-brick")
+        assert "Commit failed on c" in site.holdfast("apply", "-y", expect=1, timeout_s=400).stderr
+        assert "restart glusterd` on a, b, d" in site.holdfast("apply", "-y", expect=1, timeout_s=400).stderr
+        for host in "abd":
+            site.inside(host, "sh", "-c", f"systemctl restart {SERVER}; sleep 10")
+        crash_on("remove-brick")
+        apply(site)
+        assert site.inside("c", "find", "/var/lib/glusterd/hooks", "-name", "S10crash") == ""
+        for host in "bcd":
+            assert json.loads(site.inside(host, PROGRAM, "status"))["copies"] == dict.fromkeys("bcd", True), host
+            assert site.inside(host, "find", COPY, "-type", "f", "-printf", "%s\\n").split() == ["100000"] * 20

@@ -13,21 +13,21 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
-PORT = 24007
-# Below those that the kernel gives to outgoing connections. One is in use; a server that restarts may take the next.
-FIRST_PORT, LAST_PORT = 24010, 24013
+# That of a copy is below those that the kernel gives to outgoing connections.
+PORT, COPY_PORT = 24007, 24010
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
+UPKEEP = "holdfast-files-upkeep"
 UNITS = "/etc/systemd/system"
 FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
-MODULES = ("__init__", "__main__", "facts", "healing", "identity", "relay", "status", "volume")
+MODULES = ("__init__", "__main__", "daemon", "facts", "healing", "identity", "relay", "status", "volume")
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
 COPIES = "/var/lib/files"
 VOLUMES = "/var/lib/glusterd/vols"
-# The engine runs it on every server when the volume has got a new copy.
-HOOK = "/var/lib/glusterd/hooks/1/add-brick/post/S50holdfast"
+# The engine runs them on every server: one before the volume gets a new copy, one some seconds after.
+HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
 
@@ -60,7 +60,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers the mounted folder to applications on the same host; its servers talk to all members."""
     keeps = host.name in layer.hosts
-    ports = (PORT, *range(FIRST_PORT, LAST_PORT + 1)) if keeps else ()
+    ports = (PORT, COPY_PORT) if keeps else ()
     return Declaration(
         offers=(Offer(SharedFolderTerms(MOUNT), PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -115,12 +115,18 @@ def _facts(context: Context) -> str:
 
 def _server() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
-    settings = render(__package__, "glusterd.vol.j2", port=PORT, first=FIRST_PORT, last=LAST_PORT)
+    yield Package("iproute2")
+    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=COPY_PORT)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
-    drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM)
+    drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM, copy_port=COPY_PORT)
     yield File(f"{UNITS}/{SERVER}.d/holdfast.conf", drop_in, unit=SERVER, effect=Effect.RESTART)
-    yield File(HOOK, f"#!/bin/sh\nexec {PROGRAM} reindex\n", mode=0o755)
+    for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
+        yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
     yield Unit(SERVER)
+    timer = f"{UPKEEP}.timer"
+    yield File(f"{UNITS}/{UPKEEP}.service", render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER))
+    yield File(f"{UNITS}/{timer}", render(__package__, "upkeep.timer.j2"), unit=timer, effect=Effect.RESTART)
+    yield Unit(timer)
 
 
 def _mount(context: Context) -> Iterator[Part]:

@@ -2,10 +2,13 @@
 
 gluster-tool identity               before the engine starts: be the server that the others know by this name
 gluster-tool reload PID             have the running engine learn which servers there are now
+gluster-tool stop [PID]             as its unit stops: serve no more files, unless glusterd has ended by itself
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
 gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
 gluster-tool expel HOST             take the copy of a host out of the volume
 gluster-tool reindex                after a copy was added: have the healer look at all files that another copy lacks
+gluster-tool reindex --due          before a copy is added: note that this must follow
+gluster-tool upkeep UNIT            after a crash: serve the copy again, and finish a reindex
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
@@ -14,11 +17,11 @@ gluster-tool status                 how the folder is here, as JSON
 
 import json
 import sys
-from pathlib import Path
 
-from .facts import Failed, facts
-from .healing import reindex
-from .identity import identify, reload
+from .daemon import reload, revive, stop
+from .facts import Failed
+from .healing import REINDEX_DUE, reindex
+from .identity import identify
 from .relay import relay
 from .status import status
 from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
@@ -32,6 +35,9 @@ def main(*words: str) -> None:
                 identify()
             case ("reload", pid):
                 reload(int(pid))
+            case ("stop", *running):
+                if running:
+                    stop()
             case ("volume",):
                 make_volume()
             case ("volume", "--is-made"):
@@ -43,7 +49,13 @@ def main(*words: str) -> None:
             case ("expel", host):
                 expel(host)
             case ("reindex",):
-                reindex(Path(facts().copy))
+                reindex()
+            case ("reindex", "--due"):
+                REINDEX_DUE.touch()
+            case ("upkeep", unit):
+                revive(unit)
+                if REINDEX_DUE.exists():
+                    reindex()
             case ("relay", port):
                 relay(int(port))
             case ("mount", unit):

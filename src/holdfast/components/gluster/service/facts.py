@@ -65,6 +65,15 @@ def wait(until: Callable[[], bool], for_what: str, limit_s: float = 90.0) -> Non
 
 def volume_info() -> dict[str, str]:
     """Return what the engine has noted of the volume on this server; nothing when it does not know it."""
-    path = STATE / "vols" / facts().volume / "info"
+    return settings(STATE / "vols" / facts().volume / "info")
+
+
+def bricks() -> list[str]:
+    """Return the engine's names for the copies that the volume has now: the host, a colon, and the path."""
+    return [text for name, text in volume_info().items() if name.startswith("brick-")]
+
+
+def settings(path: Path) -> dict[str, str]:
+    """Return the names and values in a file of the engine; nothing when it is not there."""
     lines = path.read_text().splitlines() if path.exists() else []
     return dict(line.partition("=")[::2] for line in lines)

@@ -4,14 +4,17 @@ The other copies mark each such file with an attribute, and list it in an index.
 """
 
 import os
+from collections.abc import Collection
 from pathlib import Path
 
-from .facts import facts, gluster, volume_info
+from .facts import STATE, bricks, facts, gluster, settings, volume_info
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
 # Every file of a copy has a second name there: its id.
 BY_ID = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
+# There from just before a copy is added until `reindex` has ended: so long the index may be too short.
+REINDEX_DUE = STATE / "reindex-due"
 
 
 def pause() -> None:
@@ -33,28 +36,45 @@ def is_paused() -> bool:
 
 
 def noted(copy: Path) -> int:
-    """Return how many entries a copy has noted that others lack. One name there is the engine's own."""
-    return sum(not each.name.startswith("xattrop") for each in (copy / INDEX).iterdir())
+    """Return how many entries a copy has noted that others lack; at least one while it may not know them all."""
+    # In this order: no entry is added once the file is gone. One name in the index is the engine's own.
+    at_least = int(REINDEX_DUE.exists())
+    return max(at_least, sum(not each.name.startswith("xattrop") for each in copy.glob(f"{INDEX}/*")))
 
 
-def reindex(copy: Path) -> None:
-    """List every marked file in the index.
+def reindex() -> None:
+    """Bring the index of this server's copy up to date, after the volume has got a new copy."""
+    index_marked(Path(facts().copy), current_marks())
+    REINDEX_DUE.unlink(missing_ok=True)
+
+
+def index_marked(copy: Path, marks: Collection[str]) -> None:
+    """List every file in the index that has one of these marks.
 
     When a copy leaves, what it lacked goes out of the index, but stays marked. The next copy may get the same number.
     The engine then takes those files for listed (`afr_new_entry_mark_status`), and they would stay empty there.
+
+    No other file must be listed: what the engine has dropped once, it never drops again (`_index_action`).
     """
     for file in copy.glob(BY_ID):
         entry = copy / INDEX / file.name
-        # In this order: the healer may finish a listed file at any moment, and would never drop it a second time.
-        if not entry.exists() and is_marked(file):
+        if not entry.exists() and is_marked(file, marks):
             entry.touch(mode=0)
+            # The healer of another server may just have finished it.
+            if not is_marked(file, marks):
+                entry.unlink(missing_ok=True)
 
 
-def is_marked(file: Path) -> bool:
-    """Tell whether another copy lacks some of a file. A mark has counters, which healing sets to zero."""
+def current_marks() -> set[str]:
+    """Return the names of the attributes that mark a file for the copies that the volume has now."""
+    notes = STATE / "vols" / facts().volume / "bricks"
+    return {f"trusted.afr.{settings(notes / name)['brick-id']}" for name in bricks()}
+
+
+def is_marked(file: Path, marks: Collection[str]) -> bool:
+    """Tell whether a file has one of these marks. A mark has counters, which healing sets to zero."""
     try:
-        names = os.listxattr(file, follow_symlinks=False)
-        marks = (name for name in names if name.startswith("trusted.afr.") and "-client-" in name)
-        return any(any(os.getxattr(file, name, follow_symlinks=False)) for name in marks)
+        names = (name for name in os.listxattr(file, follow_symlinks=False) if name in marks)
+        return any(any(os.getxattr(file, name, follow_symlinks=False)) for name in names)
     except FileNotFoundError:
         return False

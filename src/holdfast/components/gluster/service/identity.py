@@ -3,12 +3,9 @@
 A new machine in the place of a dead one has the number of that, and gets the volume from the others by itself.
 """
 
-import os
-import signal
-import subprocess
 from pathlib import Path
 
-from .facts import STATE, Failed, facts, wait
+from .facts import STATE, Failed, facts
 
 # That of version 11, the first one here.
 VERSION = 110000
@@ -31,18 +28,6 @@ def identify() -> None:
     for peer in (STATE / "peers").glob("*"):
         if peer.name not in known.servers.values():
             peer.unlink()
-
-
-def reload(pid: int) -> None:
-    """Start the managing daemon anew, which reads its peers only once. Files are served meanwhile. Raises Failed."""
-    process = Path(f"/proc/{pid}")
-    argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
-    # Asked to end, it sometimes crashes, and systemd then stops the process that serves the files, too.
-    os.kill(pid, signal.SIGKILL)
-    wait(lambda: not process.exists(), "glusterd does not end", limit_s=30)
-    identify()
-    if subprocess.run(argv, check=False).returncode:
-        raise Failed("glusterd does not start again")
 
 
 def put(path: Path, text: str) -> None:

@@ -1,28 +1,36 @@
 """The volume, this server's copy of it, and the folders of applications."""
 
 import os
+import re
 import subprocess
 import time
 from collections.abc import Iterable
 from pathlib import Path
 
 from . import healing
-from .facts import Failed, facts, gluster, volume_info, wait
+from .facts import Failed, bricks, facts, gluster, volume_info, wait
 
 # By this attribute the engine knows the place of a copy. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
 MARK = "trusted.glusterfs.volume-id"
 STARTED = "1"
+COPY_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
 TRY_S, LIMIT_S = 15.0, 150.0
 # Longer than a dead server holds the folder up.
 ANSWER_S = 10.0
+# Longer than the servers take to add a copy.
+CHANGE_S = 30.0
+
+
+def is_started() -> bool:
+    """Tell whether the volume is there, and started."""
+    return volume_info().get("status") == STARTED
 
 
 def volume_is_made() -> bool:
     """Tell whether the volume is there, started, and has its options."""
-    known, info = facts(), volume_info()
-    return info.get("status") == STARTED and known.options.items() <= info.items()
+    return is_started() and facts().options.items() <= volume_info().items()
 
 
 def make_volume() -> None:
@@ -35,11 +43,10 @@ def make_volume() -> None:
     )
     if not volume_info():
         create()
-    info = volume_info()
-    missing = known.options.items() - info.items()
+    missing = known.options.items() - volume_info().items()
     if missing:
         gluster("volume", "set", known.volume, *(word for option in sorted(missing) for word in option))
-    if info.get("status") != STARTED:
+    if not is_started():
         gluster("volume", "start", known.volume)
 
 
@@ -58,17 +65,21 @@ def create() -> None:
 
 def keepers() -> set[str]:
     """Return the hosts that have a copy in the volume now."""
-    return {text.partition(":")[0] for name, text in volume_info().items() if name.startswith("brick-")}
+    return {name.partition(":")[0] for name in bricks()}
+
+
+def connected() -> set[str]:
+    """Return this server and those to which it is connected; none while its daemon does not answer."""
+    try:
+        lines = gluster("pool", "list").splitlines()[1:]
+    except Failed:
+        return set()
+    return {facts().own} | {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
 
 
 def reaches(hosts: Iterable[str]) -> bool:
     """Tell whether this server is connected to all of these."""
-    try:
-        lines = gluster("pool", "list").splitlines()[1:]
-    except Failed:
-        return False
-    connected = {line.split()[1] for line in lines if line.split()[-1:] == ["Connected"]}
-    return connected >= set(hosts) - {facts().own}
+    return connected() >= set(hosts)
 
 
 def has_place() -> bool:
@@ -86,11 +97,12 @@ def copy_is_made() -> bool:
 
 def make_copy() -> None:
     """Have a new server get all files from the others, as soon as the volume is there. Raises Failed."""
-    wait(lambda: volume_info().get("status") == STARTED, "the volume of shared files is not there yet")
+    wait(is_started, "the volume of shared files is not there yet")
     if not has_place():
         add_copy()
         print("this server gets all shared files from the others")
     if not copy_is_made():
+        settle()
         healing.resume()
 
 
@@ -104,6 +116,7 @@ def add_copy() -> None:
     if keepers() == {known.own}:
         raise Failed(f"{copy} was the only copy of the shared files, and it is gone: mount its disk again")
     wait(lambda: reaches(keepers()), "all servers that keep a copy must answer")
+    settle()
     expel(known.own)
     if copy.exists() and any(copy.iterdir()):
         # From an earlier time in the cluster: it would bring back files that were deleted since.
@@ -113,13 +126,43 @@ def add_copy() -> None:
     gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
 
 
+def settle() -> None:
+    """Wait until no server remembers a copy that the volume does not have. Raises Failed.
+
+    Adding one may have failed half way. The next change would write that down on some servers only, and from then on
+    they and the others would refuse each other.
+    """
+    known = facts()
+
+    def differing() -> list[str]:
+        return [host for host in sorted(connected() & {*keepers(), known.own}) if remembered(host) != keepers()]
+
+    try:
+        wait(lambda: not differing(), "all servers must know the same copies", limit_s=CHANGE_S)
+    except Failed as error:
+        remedy = f"run `systemctl restart glusterd` on {', '.join(differing())}, ten seconds apart, then apply again"
+        raise Failed(f"{error}. An earlier change of hosts was cut off: {remedy}") from None
+
+
+def remembered(host: str) -> set[str]:
+    """Return the hosts with a copy as the daemon of one has them in memory. Raises Failed."""
+    return set(COPY_LINE.findall(gluster(f"--remote-host={host}", "volume", "info", facts().volume)))
+
+
 def expel(host: str) -> None:
     """Take the copy of a host out of the volume, if it is still there. Raises Failed."""
-    known, hosts = facts(), keepers()
-    if host in hosts:
-        copy = f"{host}:{known.copy}"
-        healing.pause()
-        gluster("volume", "remove-brick", known.volume, "replica", str(len(hosts) - 1), copy, "force")
+    known, staying = facts(), keepers() - {host}
+    if host not in keepers():
+        return
+    settle()
+    healing.pause()
+    try:
+        gluster("volume", "remove-brick", known.volume, "replica", str(len(staying)), f"{host}:{known.copy}", "force")
+    except Failed as error:
+        # This server writes it down first. Another one whose daemon crashes on it gets it from here when it is back.
+        if host in keepers():
+            raise
+        wait(lambda: reaches(staying), f"{error} That server is not back")
 
 
 def is_mounted() -> bool:
