@@ -19,8 +19,8 @@ COPY_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 TRY_S, LIMIT_S = 15.0, 150.0
 # Longer than a dead server holds the folder up.
 ANSWER_S = 10.0
-# Longer than the servers take to add a copy.
-CHANGE_S = 30.0
+# Longer than the servers take to add a copy, and than one takes to answer.
+CHANGE_S, ASK_S = 30.0, 5.0
 
 
 def is_started() -> bool:
@@ -132,21 +132,24 @@ def settle() -> None:
     Adding one may have failed half way. The next change would write that down on some servers only, and from then on
     they and the others would refuse each other.
     """
-    known = facts()
-
-    def differing() -> list[str]:
-        return [host for host in sorted(connected() & {*keepers(), known.own}) if remembered(host) != keepers()]
-
-    try:
-        wait(lambda: not differing(), "all servers must know the same copies", limit_s=CHANGE_S)
-    except Failed as error:
-        remedy = f"run `systemctl restart glusterd` on {', '.join(differing())}, ten seconds apart, then apply again"
-        raise Failed(f"{error}. An earlier change of hosts was cut off: {remedy}") from None
+    own, end = facts().own, time.monotonic() + CHANGE_S
+    while stale := [host for host in sorted(connected() & {*keepers(), own}) if remembered(host) != keepers()]:
+        if time.monotonic() > end:
+            remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
+            raise Failed(f"an earlier change of the hosts with shared files was cut off: {remedy}")
+        time.sleep(0.5)
 
 
 def remembered(host: str) -> set[str]:
-    """Return the hosts with a copy as the daemon of one has them in memory. Raises Failed."""
-    return set(COPY_LINE.findall(gluster(f"--remote-host={host}", "volume", "info", facts().volume)))
+    """Return the hosts with a copy as the daemon of one has them in memory; none without an answer.
+
+    On a busy host about one question in 150 is never sent after the TLS handshake, so it is soon given up.
+    """
+    try:
+        said = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=ASK_S)
+    except Failed:
+        return set()
+    return set(COPY_LINE.findall(said))
 
 
 def expel(host: str) -> None:
