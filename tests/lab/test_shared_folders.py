@@ -121,9 +121,10 @@ def test_every_client_learns_who_replaces_a_dead_server(tmp_path_factory: pytest
 def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFactory, measured: Measured) -> None:
     """Its managing daemon once crashed while a host left, and took the process that serves the files along."""
 
-    def crash_on(verb: str) -> None:
+    def crash_on(verb: str, deleted: str = "") -> None:
         hook = f"/var/lib/glusterd/hooks/1/{verb}/pre/S10crash"
-        site.inside("c", "install", "/dev/stdin", hook, stdin="#!/bin/sh\nrm $0; pkill -SEGV -x glusterd\n")
+        script = f"#!/bin/sh\nrm $0 {deleted}; pkill -SEGV -x glusterd\n"
+        site.inside("c", "install", "/dev/stdin", hook, stdin=script)
 
     spec = SPEC.replace("13}", "13, d: 10.86.2.14}").replace("files}", "files, hosts: [a, b, c]}")
     with own_cluster(tmp_path_factory, "folder", spec, "well") as site:
@@ -141,7 +142,8 @@ def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFac
         assert "restart glusterd` on a, b, d" in site.holdfast("apply", "-y", expect=1, timeout_s=400).stderr
         for host in "abd":
             site.inside(host, "sh", "-c", f"systemctl restart {SERVER}; sleep 10")
-        crash_on("remove-brick")
+        # The worst moment: it has deleted its note of the copy, and still has that on its list.
+        crash_on("remove-brick", deleted=f"{VOLUMES}/uploads/bricks/a:*")
         apply(site)
         assert site.inside("c", "find", "/var/lib/glusterd/hooks", "-name", "S10crash") == ""
         for host in "bcd":

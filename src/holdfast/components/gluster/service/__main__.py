@@ -1,6 +1,6 @@
 """gluster-tool: the volume of shared files on a server.
 
-gluster-tool identity               before the engine starts: be the server that the others know by this name
+gluster-tool prepare                before the engine starts: be the server that the others know, with whole notes
 gluster-tool reload PID             have the running engine learn which servers there are now
 gluster-tool stop [PID]             as its unit stops: serve no more files, unless glusterd has ended by itself
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
@@ -18,10 +18,9 @@ gluster-tool status                 how the folder is here, as JSON
 import json
 import sys
 
-from .daemon import reload, revive, stop
+from .daemon import prepare, reload, revive, stop
 from .facts import Failed
 from .healing import REINDEX_DUE, reindex
-from .identity import identify
 from .relay import relay
 from .status import status
 from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
@@ -31,8 +30,8 @@ def main(*words: str) -> None:
     """Do what the words ask for; what fails is said in one sentence."""
     try:
         match words:
-            case ("identity",):
-                identify()
+            case ("prepare",):
+                prepare()
             case ("reload", pid):
                 reload(int(pid))
             case ("stop", *running):
@@ -68,7 +67,7 @@ def main(*words: str) -> None:
                 print(json.dumps(status()))
             case _:
                 sys.exit(__doc__)
-    except Failed as error:
+    except (Failed, OSError) as error:
         sys.exit(str(error))
 
 

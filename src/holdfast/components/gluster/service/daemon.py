@@ -7,13 +7,27 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from .facts import Failed, wait
+from .facts import STATE, Failed, copy_notes, facts, wait
 from .identity import identify
 from .volume import has_place, is_started
 
 END_S = 30.0
 # So long after its own start the daemon has started the other process.
 START_S = 10.0
+
+
+def prepare() -> None:
+    """Let the daemon start: as the server that the others know, and with notes that it can read. Raises Failed.
+
+    It deletes its note of a copy before it takes the copy off its list, and never starts after a crash in between.
+    """
+    identify()
+    known = facts()
+    if len(known.servers) > 1 and not all(note.exists() for note in copy_notes()):
+        # The daemon would not know the port of a process that is older than the volume.
+        stop()
+        aside = (STATE / "vols" / known.volume).rename(STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}")
+        print(f"a crash has torn the notes about the volume: they are in {aside}, and the other servers send theirs")
 
 
 def reload(pid: int) -> None:

@@ -68,9 +68,10 @@ def volume_info() -> dict[str, str]:
     return settings(STATE / "vols" / facts().volume / "info")
 
 
-def bricks() -> list[str]:
-    """Return the engine's names for the copies that the volume has now: the host, a colon, and the path."""
-    return [text for name, text in volume_info().items() if name.startswith("brick-")]
+def copy_notes() -> list[Path]:
+    """Return the engine's file for each copy that the volume has now. Its name is the host, a colon, and more."""
+    folder = STATE / "vols" / facts().volume / "bricks"
+    return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
 
 
 def settings(path: Path) -> dict[str, str]:

@@ -7,7 +7,7 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from .facts import STATE, bricks, facts, gluster, settings, volume_info
+from .facts import STATE, copy_notes, facts, gluster, settings, volume_info
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
@@ -67,8 +67,7 @@ def index_marked(copy: Path, marks: Collection[str]) -> None:
 
 def current_marks() -> set[str]:
     """Return the names of the attributes that mark a file for the copies that the volume has now."""
-    notes = STATE / "vols" / facts().volume / "bricks"
-    return {f"trusted.afr.{settings(notes / name)['brick-id']}" for name in bricks()}
+    return {f"trusted.afr.{settings(note)['brick-id']}" for note in copy_notes()}
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:

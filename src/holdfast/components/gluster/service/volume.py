@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from . import healing
-from .facts import Failed, bricks, facts, gluster, volume_info, wait
+from .facts import Failed, copy_notes, facts, gluster, volume_info, wait
 
 # By this attribute the engine knows the place of a copy. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
@@ -65,7 +65,7 @@ def create() -> None:
 
 def keepers() -> set[str]:
     """Return the hosts that have a copy in the volume now."""
-    return {name.partition(":")[0] for name in bricks()}
+    return {note.name.partition(":")[0] for note in copy_notes()}
 
 
 def connected() -> set[str]:
