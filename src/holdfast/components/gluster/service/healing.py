@@ -37,7 +37,7 @@ def is_paused() -> bool:
 
 def noted(copy: Path) -> int:
     """Return how many entries a copy has noted that others lack; at least one while it may not know them all."""
-    # In this order: no entry is added once the file is gone. One name in the index is the engine's own.
+    # Asked first, as `reindex` may end meanwhile. One name in the index is the engine's own.
     at_least = int(REINDEX_DUE.exists())
     return max(at_least, sum(not each.name.startswith("xattrop") for each in copy.glob(f"{INDEX}/*")))
 
