@@ -16,8 +16,8 @@ demo: ## a cluster on real machines, a power cut, and what clients saw of it
 test: ## every test but the long ones, those on real machines included
 	@scripts/test
 
-test-long: ## the rare and long cases, on real machines
-	@scripts/test-long
+test-long: ## the rare and long cases, on real machines (hours); with MINUTES=60, those that have waited longest
+	@scripts/test-long $(if $(MINUTES),--minutes=$(MINUTES))
 
 check: ## the fast loop: lint, types, pure tests
 	@scripts/check

@@ -1,8 +1,6 @@
-"""The line that counts all parts of `make test`, and the page of the long tests."""
+"""The line that counts all parts of `make test`."""
 
-from datetime import date
-
-from scripts.results import failures, page, results_of, total
+from scripts.results import failures, results_of, total
 
 PURE = """<?xml version="1.0" encoding="utf-8"?><testsuites><testsuite name="pytest" time="61.5">
 <testcase classname="tests.test_load" name="test_a" time="0.003" />
@@ -23,22 +21,3 @@ def test_one_line_counts_all_parts() -> None:
 def test_a_failure_is_told_by_its_first_line() -> None:
     assert [(each.outcome, each.why) for each in results_of(PURE)] == [("passed", ""), ("failed", "assert 1 == 2")]
     assert failures([PURE, LAB]) == ["FAILED test_load::test_b[x] - assert 1 == 2"]
-
-
-def test_the_page_says_what_ran_when_and_how_it_ended() -> None:
-    text = page([LAB], "abc123", date(2026, 12, 18))
-    assert "2026-12-18, commit `abc123`: 1 of 2 passed in 20 minutes." in text
-    assert "| test_hole | a leader loses nothing | passed | 75 |" in text
-    assert r"| test_hole | late | skipped: a \| b | 3 |" in text
-
-
-def test_a_long_reason_is_cut() -> None:
-    text = page([PURE.replace("assert 1 == 2", "assert 'x' in " + "word " * 100)], "abc123", date(2026, 12, 18))
-    assert max(map(len, text.splitlines())) < 250
-    assert "word … |" in text
-
-
-def test_a_run_in_parts_has_one_page() -> None:
-    text = page([PURE, LAB], "abc123", date(2026, 12, 18))
-    assert "2 of 4 passed in 21 minutes." in text
-    assert text.index("| test_load | a |") < text.index("| test_hole | a leader loses nothing |")

@@ -15,7 +15,7 @@ from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until, visit
 from lab.test_acme import PORTS, TRUSTED, authority, root_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 NORTH, SOUTH, HERE = "10.93.0.11", "10.94.0.11", "10.93.0.1"
 SPEC = f"""

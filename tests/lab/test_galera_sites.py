@@ -17,7 +17,7 @@ from lab.figures import Measured
 from lab.test_sites import FOLLOWS_S, apart, switch
 from lab.test_tls import renew_all
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 SOUTH, NORTH_HOSTS = "10.96.0.11", ("a", "b", "c")
 SPEC = f"""

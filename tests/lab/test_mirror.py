@@ -17,7 +17,7 @@ from lab.cluster import LabCluster
 from lab.edges import machines, seconds_until
 from lab.figures import Measured
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 NORTH, ROOT = "10.93.0.11", "/srv/files/uploads"
 SPEC = f"""

@@ -10,7 +10,7 @@ import pytest
 from lab.cluster import ROOT, LabCluster
 from lab.installed import from_wheel, run
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 GIT = ("git", "-c", "user.name=Ada", "-c", "user.email=ada@example.org")
 SERVERS, VIP, LAB = ("10.87.1.11", "10.87.1.12", "10.87.1.13"), "10.87.1.100", "10.87.2.0/24"

@@ -18,7 +18,7 @@ from lab.customers import Customers
 from lab.edges import seconds_until
 from lab.figures import Measured
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 SOUTH = """\
   z: {address: 10.92.0.11, site: south}
