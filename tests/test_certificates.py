@@ -13,12 +13,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.components.pki.build import CERTIFICATES
 from holdfast.components.pki.service import renew
+from holdfast.host.files import digest_of
 from holdfast.model.parts import Certificate, File, value
 from holdfast.runner import authority
 from holdfast.runner.authority import Pair, confined, delegate, issue, new_authority, now, renewed_authority
 from holdfast.runner.manifest import to_act, to_look
 from holdfast.runner.onhost import act, certificates, look
-from holdfast.runner.onhost.files import digest_of
 from holdfast.runner.onhost.ledger import LEDGER
 
 WANTED = Certificate("pki/host/a", "a", ("a", "localhost"), ("10.0.0.1", "127.0.0.1"))

@@ -196,7 +196,8 @@ def programs(component: str) -> dict[str, str]:
     readers = {
         path.read_text(): f"readings.py of {path.parent.name}" for path in house.COMPONENTS.glob("*/readings.py")
     }
-    shared = {path.read_text(): f"model/{path.name}" for path in (house.SRC / "model").glob("*.py")}
+    modules = (path for floor in ("host", "model") for path in (house.SRC / floor).glob("*.py"))
+    shared = {path.read_text(): f"{path.parent.name}/{path.name}" for path in modules}
     # A template that takes no values is a program like any other.
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))

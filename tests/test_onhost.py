@@ -305,7 +305,9 @@ def test_nothing_but_the_standard_library_is_sent() -> None:
         for name, source in agent._modules(ask):
             assert "import holdfast" not in source, name
             foreign = [line for line in source.splitlines() if line.startswith("from holdfast.")]
-            assert all(line.startswith("from holdfast.runner.onhost") for line in foreign), name
+            assert all(line.startswith(("from holdfast.host", "from holdfast.runner.onhost")) for line in foreign), (
+                name
+            )
 
 
 DOWN = {"ActiveState": "inactive", "UnitFileState": "disabled"}

@@ -23,7 +23,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.runner.onhost import act, build, files, look, unpack
+from holdfast.host import files
+from holdfast.runner.onhost import act, archives, build, look, unpack
 from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
 
@@ -47,7 +48,7 @@ def a_source(place: Path) -> Path:
 
 def extracted(folder: Path) -> None:
     with tarfile.open(fileobj=packed(("in/file", "x"))) as tar:
-        files.extract(tar, folder)
+        archives.extract(tar, folder)
 
 
 def packed(*members: tuple[str, str]) -> io.BytesIO:
@@ -79,18 +80,19 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "remove_empty": files.remove_empty,
     "move": lambda place: files.move(a_source(place), place),
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
+    "flush": files.flush,
     "scratch": lambda place: entered(files.scratch(place)),
     "drafted": lambda place: entered(files.drafted(place)),
-    "give": lambda place: files.give(place, ME + 1 if ME == 0 else ME),
+    "give": lambda place: archives.give(place, ME + 1 if ME == 0 else ME),
     "locking": lambda place: entered(files.locking(place)),
-    "received": lambda place: entered(files.received(place, 0)),
+    "received": lambda place: entered(archives.received(place, 0)),
     "extract": extracted,
 }
 
 
 def test_every_function_that_writes_is_tried_here() -> None:
-    functions = (each for each in vars(files).values() if inspect.isfunction(each))
-    known = {each.__name__ for each in functions if each.__module__ == files.__name__}
+    functions = (each for each in (vars(files) | vars(archives)).values() if inspect.isfunction(each))
+    known = {each.__name__ for each in functions if each.__module__ in (files.__name__, archives.__name__)}
     tried = {name.split()[0] for name in WRITERS}
     assert {name for name in known if not name.startswith("_")} == READERS | ELSEWHERE | tried
 
@@ -125,15 +127,15 @@ def writes(call: ast.Call) -> str:
 
 
 def test_nobody_else_writes_on_a_server() -> None:
-    folder = Path(files.__file__).parent
+    folder = Path(archives.__file__).parent
     found = {
         f"{path.name}: {name}"
         for path in folder.glob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and (name := writes(node))
-        if path.name != "files.py" and path.name not in WRITES_ITSELF
+        if path.name != "archives.py" and path.name not in WRITES_ITSELF
     }
-    assert found <= WRITES_ITSELF, "root writes by onhost/files.py only: it alone follows no link of a stranger"
+    assert found <= WRITES_ITSELF, "root writes by host/files.py only: it alone follows no link of a stranger"
 
 
 @contextmanager
@@ -255,7 +257,7 @@ def test_links_of_root_itself_are_followed(tmp_path: Path) -> None:
 )
 def test_no_archive_leads_out_of_its_folder(members: tuple[tuple[str, str], ...], tmp_path: Path) -> None:
     with pytest.raises((Failed, OSError)), tarfile.open(fileobj=packed(*members)) as tar:
-        files.extract(tar, tmp_path)
+        archives.extract(tar, tmp_path)
     assert not Path("/usr/lib/evil").is_symlink()
     assert not Path("/usr/lib/evil").exists()
 
@@ -268,7 +270,7 @@ def test_no_rights_come_out_of_an_archive(tmp_path: Path) -> None:
         tar.addfile(info)
     buffer.seek(0)
     with tarfile.open(fileobj=buffer) as tar:
-        files.extract(tar, tmp_path)
+        archives.extract(tar, tmp_path)
     assert (tmp_path / "program").stat().st_mode & 0o7777 == 0o755
 
 
@@ -277,7 +279,7 @@ def test_an_archive_that_does_not_fit_is_refused_before_it_fills_the_disk(
 ) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=3))
     with tarfile.open(fileobj=packed(("film", "large"))) as tar, pytest.raises(Failed, match="are free here"):
-        files.extract(tar, tmp_path)
+        archives.extract(tar, tmp_path)
     assert not list(tmp_path.iterdir())
 
 
@@ -355,7 +357,7 @@ def test_foreign_code_of_a_build_writes_nothing_as_root(
 
     def built(script: str) -> bytes:
         def shell(root: Path, folder: str, *_: object) -> None:
-            own, nobody = build.inside(root, folder), files.NOBODY
+            own, nobody = build.inside(root, folder), archives.NOBODY
             subprocess.run(["sh", "-ec", script], cwd=own, check=True, user=nobody, group=nobody, extra_groups=())
 
         monkeypatch.setattr(build, "shell", shell)

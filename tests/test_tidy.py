@@ -14,6 +14,7 @@ import house
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
+    "host",
     "model",
     "components",
     "design",
@@ -29,7 +30,7 @@ ORDER = (
     "__main__",
 )
 # Doors to the world outside: they know the words of the vocabulary, and nothing of clusters.
-NARROW = {"wire": {"model"}, "lab": {"model", "wire"}}
+NARROW = {"wire": {"host", "model"}, "lab": {"host", "model", "wire"}}
 # Drills run on anything with a wire: what needs a lab is handed to them.
 FORBIDDEN = {("drills", "lab")}
 
@@ -222,7 +223,7 @@ def test_pure_parts_touch_nothing_outside() -> None:
             for each in house.imports(path)
             if house.layer(each.source) in PURE and house.name(path) not in READERS
             if not is_program(path) or house.name(path) in DECIDING
-            if each.target.split(".")[0] in IMPURE
+            if each.target.split(".")[0] in IMPURE or house.layer(each.target) == "host"
         ),
         "the same spec must give the same design anywhere: pure parts ask no clock, no disk, no network, no dice",
     )

@@ -76,7 +76,7 @@ class File:
 
     ``content`` may name values that enter at the wire, written by `value`. ``unit`` is the unit that
     `effect` (reload or restart) is done to when the content changes. ``early`` files are written before
-    packages are installed. ``sensitive`` files are never shown in a diff.
+    packages are installed and before all other files. ``sensitive`` files are never shown in a diff.
     """
 
     path: str

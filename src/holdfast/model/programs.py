@@ -5,6 +5,7 @@ Members of one host may have the same package: each brings it, and there is one 
 
 import json
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
 from hashlib import sha256
 from typing import Any
@@ -16,6 +17,8 @@ from holdfast.model.watch import Probe
 
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"
+# Each after those that it imports.
+HOST_MODULES = ("holdfast.host.errors", "holdfast.host.files")
 # Options, not variables: engines that a program starts would inherit PYTHONSAFEPATH, and some have Python scripts.
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
@@ -41,6 +44,15 @@ def launcher(name: str, start: str) -> File:
     ``start``: the package with a space behind it, or with a dot when the first argument says which of its modules.
     """
     return File(f"{LIBRARY}/{name}", _LAUNCHER.format(library=LIBRARY, start=start), mode=0o755)
+
+
+def host_library() -> tuple[Part, ...]:
+    """Return `host/` for the programs of all members of a host.
+
+    It is early: a timer may start a program in the moment after that was written.
+    """
+    folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host")
+    return (*map(Directory, folders), *(replace(shared(name), early=True) for name in HOST_MODULES))
 
 
 def dcs_client() -> tuple[Part, ...]:

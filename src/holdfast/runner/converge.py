@@ -60,12 +60,12 @@ async def bring(site: Site, component: str) -> None:
 
 
 async def prepare(site: Site, plan: Plan) -> None:
-    """Install all packages of a host in one go, before any engine is configured."""
+    """Write the early files and install all packages of a host in one go, before any engine is configured."""
     requests = _wanted(site, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
     hosts = [host for host, own in requests.items() if any(isinstance(part, Package) for _, ps in own for part in ps)]
     if hosts:
         site.say(f"installing packages on {', '.join(hosts)}")
-        await act_on_hosts(site, {host: requests[host] for host in hosts})
+    await act_on_hosts(site, requests)
 
 
 async def _deliver(site: Site, plan: Plan) -> None:

@@ -26,7 +26,7 @@ from holdfast.model.backup import StateCopy
 from holdfast.model.parts import put_values
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, each_host
-from holdfast.runner.onhost.files import extract_here
+from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.releases import packed
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
 from holdfast.runner.site import RunError

@@ -3,6 +3,7 @@
 from holdfast.model import remains
 from holdfast.model.component import Context, Declaration
 from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, value
+from holdfast.model.programs import host_library
 from holdfast.model.spec import Host, Layer, Spec, Ssh
 from holdfast.model.templates import program, render
 
@@ -30,6 +31,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     return (
         *_updates(),
+        *host_library(),
         *(Package(name) for name in PACKAGES),
         File("/etc/hosts", render(__package__, "hosts.j2", hosts=context.spec.hosts, own=value(OWN_NAMES))),
         *_clock(),

@@ -8,7 +8,7 @@ import pwd
 import stat
 from pathlib import Path
 
-from holdfast.runner.onhost import files
+from holdfast.host import files
 from holdfast.runner.onhost.basics import Data, Failed, last_words, must, run, say, unit_states
 from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger

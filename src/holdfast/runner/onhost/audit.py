@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host.files import reading
 from holdfast.runner.onhost.basics import Data, Failed, last_words, run
-from holdfast.runner.onhost.files import reading
 
 # Where people keep keys. Services have private folders, and sources of applications have keys for their own tests.
 KEPT = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")

@@ -8,15 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from holdfast.host.errors import Failed as Failed
+
 # A third of the weight of an ordinary process: a busy server still answers within the limits of its probes.
 LOOKING_NICE = 5
 # While somebody has it, who that is stands in it.
 LOCK = Path("/run/holdfast-apply.lock")
 Data = dict[str, Any]
-
-
-class Failed(Exception):
-    """A part that could not be brought about; the message says why."""
 
 
 def step_back() -> None:

@@ -17,13 +17,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO, TextIO
 
-from holdfast.runner.onhost import packages as apt
-from holdfast.runner.onhost.basics import Data, Failed, must, run, say
-from holdfast.runner.onhost.files import (
-    NOBODY,
+from holdfast.host.files import (
     copy,
     digest_of,
-    give,
     hard_link,
     is_file,
     link,
@@ -31,11 +27,13 @@ from holdfast.runner.onhost.files import (
     make_folder,
     move,
     reading,
-    received,
     remove,
     replace,
     scratch,
 )
+from holdfast.runner.onhost import packages as apt
+from holdfast.runner.onhost.archives import NOBODY, give, received
+from holdfast.runner.onhost.basics import Data, Failed, must, run, say
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, bundles, piece_name
 from holdfast.runner.onhost.unpack import extract_with_bundles

@@ -9,8 +9,8 @@ import re
 import time
 from pathlib import Path
 
+from holdfast.host.files import digest_of, make_folder, replace
 from holdfast.runner.onhost.basics import Data, Failed, run
-from holdfast.runner.onhost.files import digest_of, make_folder, replace
 from holdfast.runner.onhost.ledger import write_ledger
 from holdfast.runner.onhost.names import own_names
 

@@ -17,8 +17,8 @@ import subprocess
 import time
 from pathlib import Path
 
+from holdfast.host.files import is_folder, make_folder, remove, remove_empty, replace
 from holdfast.runner.onhost.basics import Data, Failed, run
-from holdfast.runner.onhost.files import is_folder, make_folder, remove, remove_empty, replace
 from holdfast.runner.onhost.switch import ARMED, FIRED, READY, complaint, held, read, undo
 
 STATE = Path("/run/holdfast-drill")

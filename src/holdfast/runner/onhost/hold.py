@@ -8,8 +8,8 @@ import sys
 import syslog
 from pathlib import Path
 
+from holdfast.host.files import locking
 from holdfast.runner.onhost.basics import LOCK, Data, say
-from holdfast.runner.onhost.files import locking
 from holdfast.runner.onhost.ledger import read_ledger
 from holdfast.runner.onhost.task import at_work
 

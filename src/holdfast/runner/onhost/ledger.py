@@ -5,8 +5,8 @@ import json
 import shutil
 from pathlib import Path
 
+from holdfast.host.files import digest_of, hard_link, remove, replace
 from holdfast.runner.onhost.basics import Data, say
-from holdfast.runner.onhost.files import digest_of, hard_link, remove, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
 # Beside it: what stood there before it was written last.
@@ -46,7 +46,6 @@ def read_ledger() -> Data:
 def write_ledger(ledger: Data) -> None:
     """Write the ledger atomically."""
     if LEDGER.exists():
-        remove(LEDGER.with_name(BEFORE))
         hard_link(LEDGER.with_name(BEFORE), LEDGER)
     replace(LEDGER, json.dumps(ledger, indent=1, sort_keys=True).encode(), 0o600, 0, 0)
     names = "".join(f"{name}\n" for name in sorted(ledger["units"]))

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from holdfast.runner.onhost import files
+from holdfast.host import files
 from holdfast.runner.onhost.basics import Data, Failed, run, unit_facts
 from holdfast.runner.onhost.certificates import filled, look_certificates, paths_of
 from holdfast.runner.onhost.ledger import read_ledger

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from holdfast.runner.onhost import files
+from holdfast.host import files
 from holdfast.runner.onhost.act import FORMER, UNIT_FILES
 from holdfast.runner.onhost.basics import Data, Failed, must, run, unit_states
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger

@@ -3,8 +3,9 @@
 import base64
 import shutil
 
+from holdfast.host.files import remove, replace, replacing
+from holdfast.runner.onhost.archives import received
 from holdfast.runner.onhost.basics import Data
-from holdfast.runner.onhost.files import received, remove, replace, replacing
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger
 
 FOLDER = LEDGER.with_name("state")

@@ -3,8 +3,8 @@
 import base64
 from pathlib import Path
 
+from holdfast.host.files import make_folder, remove, replace
 from holdfast.runner.onhost.basics import Data, must
-from holdfast.runner.onhost.files import make_folder, remove, replace
 from holdfast.runner.onhost.ledger import read_ledger
 from holdfast.runner.onhost.packages import install
 

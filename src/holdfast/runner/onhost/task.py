@@ -10,8 +10,8 @@ import select
 import time
 from pathlib import Path
 
+from holdfast.host.files import make_folder, remove, replace
 from holdfast.runner.onhost.basics import LOCK, Data, Failed, must, say, unit_facts
-from holdfast.runner.onhost.files import make_folder, remove, replace
 
 UNIT = "holdfast-task.service"
 # A failure is remembered until an operator has heard of it: who follows on the server may have lost theirs.

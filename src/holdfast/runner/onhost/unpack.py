@@ -15,10 +15,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
-from holdfast.runner.onhost.basics import Data, Failed
-from holdfast.runner.onhost.files import (
+from holdfast.host.files import (
     drafted,
-    extract,
     hard_link,
     is_file,
     is_folder,
@@ -26,10 +24,11 @@ from holdfast.runner.onhost.files import (
     link_mark,
     make_folder,
     reading,
-    received,
     remove,
     replacing,
 )
+from holdfast.runner.onhost.archives import extract, received
+from holdfast.runner.onhost.basics import Data, Failed
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES
 
