@@ -39,8 +39,8 @@ class FakeHypervisor:
     def lacks(self, power: str) -> str:
         return ""
 
-    def power_off(self, host: str) -> Injection:
-        return paper("power-off", host)
+    def power_off(self, *hosts: str) -> Injection:
+        return paper("power-off", *hosts)
 
     def freeze(self, host: str) -> Injection:
         return paper("freeze", host)
@@ -160,8 +160,7 @@ def test_the_hypervisor_is_asked_for_what_the_fault_says() -> None:
     assert injected(faults()["group-cut"], "three", "a")[0].inject[0] == ("cut", "a>b", "b>a", "a>c", "c>a")
     assert injected(faults()["machine-delay-50"], "three", "a")[0].inject[0] == ("delay", "a", "50", "10")
     assert [injection.inject[0] for injection in injected(faults()["machine-power-off"], "three", "a", "b")] == [
-        ("power-off", "a"),
-        ("power-off", "b"),
+        ("power-off", "a", "b")
     ]
 
 

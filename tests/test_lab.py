@@ -1,6 +1,7 @@
 """The lab's plans, names and readers: nothing here makes a machine."""
 
 import dataclasses
+import fcntl
 import json
 import os
 import subprocess
@@ -9,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.lab import host, image, lab, machine, network, owner, plan, processes
+from holdfast.lab import disk, host, image, lab, machine, network, owner, plan, processes
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan
 
 
@@ -89,15 +90,27 @@ def test_what_is_made_does_not_move() -> None:
 
 
 def test_the_image_is_named_by_what_is_in_it() -> None:
-    name = image.image_name(a_plan())
-    assert name == image.image_name(a_plan(packages=("etcd-server", "nginx-light"), name="other"))
-    assert name != image.image_name(a_plan(packages=("etcd-server",)))
+    name = image.contents(a_plan()).name
+    assert name == image.contents(a_plan(packages=("etcd-server", "nginx-light", "python3"), name="other")).name
+    assert name != image.contents(a_plan(packages=("etcd-server",))).name
+    assert name != image.contents(a_plan(commands=(("sh", "-c", "make"),))).name
+    assert image.contents(a_plan(packages=())) == image.BASE
 
 
 def test_the_image_has_what_every_machine_needs() -> None:
-    include = next(option for option in image.mmdebstrap_options(a_plan()) if option.startswith("--include="))
-    packages = set(include.removeprefix("--include=").split(","))
-    assert {"openssh-server", "python3", "systemd", "nginx-light", "etcd-server"} <= packages
+    include = next(option for option in image.MMDEBSTRAP if option.startswith("--include="))
+    assert {"openssh-server", "python3", "systemd"} <= set(include.removeprefix("--include=").split(","))
+    assert image.contents(a_plan()).packages == {"nginx-light", "etcd-server"}
+
+
+def test_an_image_is_built_on_the_largest_one_that_has_nothing_else() -> None:
+    def having(packages: str, commands: str = "") -> image.Contents:
+        return image.Contents(frozenset(packages), frozenset(commands))
+
+    built = [having("a"), having("ab"), having("abx"), having("abc", "y")]
+    assert image.parent_of(having("abcd"), built) == having("ab")
+    assert image.parent_of(having("abcd", "y"), built) == having("abc", "y")
+    assert image.parent_of(having("b"), built) == image.BASE
 
 
 def test_a_failed_build_is_reported_by_its_complaints() -> None:
@@ -201,18 +214,32 @@ def test_images_in_use_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     for module in (host, lab):
         monkeypatch.setattr(module, "STATE", tmp_path)
         monkeypatch.setattr(module, "LOCKS", tmp_path / "locks")
-    monkeypatch.setattr(lab, "IMAGES", tmp_path / "images")
+    for module in (image, lab):
+        monkeypatch.setattr(module, "IMAGES", tmp_path / "images")
     monkeypatch.setattr(lab, "LABS", tmp_path / "labs")
     monkeypatch.setattr(lab, "require_lab", lambda: None)
-    for name in ("used", "unused", "half.tmp"):
+    for name in ("used", "below", "unused", "half.tmp"):
         (tmp_path / "images" / name / "rootfs").mkdir(parents=True)
+    (tmp_path / "images/used" / image.NOTE).write_text('{"parent": "below"}')
     (tmp_path / "labs/shop/machines/a").mkdir(parents=True)
     (tmp_path / "labs/shop/machines/a/image").write_text("used")
     lab.remove_images()
-    assert [path.name for path in (tmp_path / "images").iterdir()] == ["used"]
+    assert {path.name for path in (tmp_path / "images").iterdir()} == {"used", "below"}
     (tmp_path / "labs/shop/machines/a/image").unlink()
     lab.remove_images()
     assert not (tmp_path / "images").exists()
+
+
+def test_this_computers_file_system_is_never_shut_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Before its disk is mounted, a machine's mount point is a folder of this computer."""
+    monkeypatch.setattr(fcntl, "ioctl", lambda *_: pytest.fail("the shutdown was sent"))
+    monkeypatch.setattr(disk, "LABS", tmp_path)
+    (tmp_path / disk.MOUNT).mkdir()
+    (tmp_path / disk.IMAGE).touch()
+    with disk.opened(tmp_path, os.getpid()) as descriptor:
+        assert descriptor is not None
+        with pytest.raises(LabError, match="refused"):
+            disk.shut_down(descriptor, tmp_path)
 
 
 # Whose a lab is

@@ -14,7 +14,7 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from holdfast.lab import machine, network, processes
+from holdfast.lab import disk, machine, network, processes
 from holdfast.lab.host import PRIVATE_MOUNTS, systemd_host
 from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
 from holdfast.lab.plan import bridge_name, link_name, table_name
@@ -124,7 +124,7 @@ def test_a_second_up_starts_only_what_is_missing(lab: Lab) -> None:
 
 def test_power_off_is_silent_and_total_and_the_disk_survives(lab: Lab, measured: Measured) -> None:
     key = lab.known_hosts()
-    ssh(lab, "b", "echo kept >/root/note")
+    ssh(lab, "b", "echo kept >/root/note; sync /root/note /root")
     with socket.create_connection(("10.79.201.12", 22), timeout=5) as connection:
         assert connection.recv(4) == b"SSH-"
         connection.settimeout(1)
@@ -143,6 +143,35 @@ def test_power_off_is_silent_and_total_and_the_disk_survives(lab: Lab, measured:
     lab.power_on("b")
     assert ssh(lab, "b", "cat /root/note") == "kept"
     assert lab.known_hosts() == key
+
+
+def test_a_power_cut_loses_what_was_not_flushed(lab: Lab) -> None:
+    files = "/var/tmp/note /var/lib/files/note"
+    for name in ("a", "b"):
+        ssh(lab, name, f"systemctl stop lab-writeback.timer; echo flushed | tee {files}; sync -f /")
+        ssh(lab, name, f"echo forgotten | tee -a {files}")
+    lab.power_off("a", "b")
+    lab.power_on("a", "b")
+    for name in ("a", "b"):
+        assert ssh(lab, name, f"cat {files}").split() == ["flushed", "flushed"]
+
+
+def test_only_a_machines_own_disk_is_shut_down(lab: Lab) -> None:
+    a, b = (processes.directory(lab.plan.name, name) for name in ("a", "b"))
+    with disk.opened(a, processes.running(lab.plan.name)["a"].supervisor) as descriptor:
+        assert descriptor is not None
+        with pytest.raises(LabError, match="refused"):
+            disk.shut_down(descriptor, b)
+    assert ssh(lab, "a", "echo well | dd of=/var/tmp/well conv=fsync status=none; cat /var/tmp/well") == "well"
+
+
+@pytest.mark.long
+def test_dirty_pages_are_written_back_as_a_stock_kernel_does(lab: Lab) -> None:
+    """That kernel looks every 5 s for pages that have been dirty for 30 s."""
+    ssh(lab, "b", "echo written >/var/tmp/old; sleep 36")
+    lab.power_off("b")
+    lab.power_on("b")
+    assert ssh(lab, "b", "cat /var/tmp/old") == "written"
 
 
 def test_a_shell_needs_no_ssh(lab: Lab) -> None:

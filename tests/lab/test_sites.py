@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 from holdfast.drills.history import Kind, of_kind
-from holdfast.lab import cuts, power
+from holdfast.lab import cuts
 from holdfast.model.sites import IN_CHARGE
 from lab.cluster import LabCluster, own_cluster
 from lab.customers import Customers
@@ -155,8 +155,7 @@ def test_a_lost_site_costs_what_was_announced(cluster: LabCluster, measured: Mea
     north = hosts_at(cluster, "north")
     with customers_at(cluster, "south") as customers:
         customers.shop_calmly()
-        for cut in [subprocess.Popen(power.argv("off", cluster.lab.plan.name, host)) for host in north]:
-            assert cut.wait() == 0
+        cluster.lab.power_off(*north)
         begun = time.monotonic()
         said = switch(cluster, "south", "--lost", "north")
         customers.shop_calmly()

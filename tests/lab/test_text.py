@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.lab.image import image_name, rootfs
+from holdfast.lab.image import contents, lowerdir
 from holdfast.model.parts import Certificate, File, Unit, put_values
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
@@ -38,7 +38,7 @@ CHROOT = """\
 set -e
 cd "$1"
 mkdir upper work root
-mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" root
+mount -t overlay overlay -o "$2,upperdir=$1/upper,workdir=$1/work" root
 mount -t proc proc root/proc
 mount -t sysfs sysfs root/sys
 mount --bind /dev root/dev
@@ -81,8 +81,8 @@ def test_engines_accept_what_hostile_texts_become(shared_cluster: LabCluster, tm
     (tmp_path / "web").mkdir()
     (tmp_path / "web" / "x").write_text("x")
     written(make_design(load(file)), file, tmp_path / "files")
-    image = rootfs(image_name(shared_cluster.lab.plan))
-    alone = ("unshare", "--mount", "--net", "--pid", "--fork", "sh", "-c", CHROOT, "sh", str(tmp_path), str(image))
+    image = lowerdir(contents(shared_cluster.lab.plan).name)
+    alone = ("unshare", "--mount", "--net", "--pid", "--fork", "sh", "-c", CHROOT, "sh", str(tmp_path), image)
     done = subprocess.run(alone, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     assert "refused" not in done.stdout, done.stdout + done.stderr

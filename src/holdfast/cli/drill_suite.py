@@ -181,7 +181,7 @@ def _proof(
 
 
 LIMITS = (
-    "A lab's machines share one kernel, one clock and one disk: a power cut ends processes, not the disk's cache.",
+    "A lab's machines share one kernel, clock and disk. A power cut loses what was not flushed, but tears no sector.",
     "Testing shows the presence of faults, never their absence.",
 )
 

@@ -20,6 +20,7 @@ from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 from holdfast.wire.client import asyncssh
 
 NameArgument = Annotated[str, typer.Argument(help="The host's name in the cluster file.")]
+NamesArgument = Annotated[list[str], typer.Argument(help="The names of hosts in the cluster file.")]
 
 
 def lab_up(
@@ -87,16 +88,20 @@ def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
     say(f"nothing that lies under the machines of {lab.plan.name} is broken on purpose")
 
 
-def lab_power_off(name: NameArgument, file: FileOption = CLUSTER_FILE) -> None:
-    """Cut a machine's power: everything in it is gone at once, its disk stays."""
-    lab_of(file, open_design(file)).power_off(name)
-    say(f"{name} is off. Next: holdfast status; holdfast lab power on {name}")
+def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
+    """Cut the power of machines at the same moment: like real ones, they lose what they have not flushed to disk."""
+    lab_of(file, open_design(file)).power_off(*names)
+    say(f"{_are(names)} off. Next: holdfast status; holdfast lab power on {' '.join(names)}")
 
 
-def lab_power_on(name: NameArgument, file: FileOption = CLUSTER_FILE) -> None:
-    """Switch a machine on again."""
-    lab_of(file, open_design(file)).power_on(name)
-    say(f"{name} is on. Next: holdfast status")
+def lab_power_on(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:
+    """Switch machines on again."""
+    lab_of(file, open_design(file)).power_on(*names)
+    say(f"{_are(names)} on. Next: holdfast status")
+
+
+def _are(names: list[str]) -> str:
+    return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
 
 
 def new_lab(file: Path, design: Design, bare: bool = False) -> Lab:

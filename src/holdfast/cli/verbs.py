@@ -269,8 +269,8 @@ VERBS = {
     ),
     "lab heal": Verb(PROVE, "Undo every fault that a drill left under the machines.", ("sudo holdfast lab heal",)),
     "lab power": Verb(PROVE, "The power switch of each machine."),
-    "lab power off": Verb(PROVE, "Cut a machine's power.", ("sudo holdfast lab power off b",)),
-    "lab power on": Verb(PROVE, "Switch a machine on again.", ("sudo holdfast lab power on b",)),
+    "lab power off": Verb(PROVE, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
+    "lab power on": Verb(PROVE, "Switch machines on again.", ("sudo holdfast lab power on a b",)),
     "drill": Verb(PROVE, "Break the cluster on purpose, and count what clients lose."),
     "drill list": Verb(PROVE, "The drills this cluster allows.", ("holdfast drill list",)),
     "drill run": Verb(

@@ -1,10 +1,16 @@
 """A machine's disk: a file system of its own in one file, so that a full disk never fills this computer's.
 
 It is mounted in the machine's private mount namespace and goes with it; the kernel then gives the loop device back.
-Where that cannot be done the machine lives in a plain directory, and its disk cannot be filled.
+Where that cannot be done the machine lives in a plain directory, its disk cannot be filled, and a power cut
+loses nothing.
 """
 
+import fcntl
+import os
+import struct
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from holdfast.lab.host import LABS, program, run
@@ -16,6 +22,8 @@ IMAGE = "disk.img"
 MOUNT = "disk"
 RELEASED_WITHIN_S = 10.0
 POLL_S = 0.02
+# From linux/ext4.h: EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which writes neither data nor the journal.
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, struct.pack("I", 2)
 
 # Runs in the machine's mount namespace, before its root is made. Arguments: the machine's directory, then the command
 # to become. A disk that its last start still holds must not be opened twice: wait for that, 10 s at most.
@@ -32,11 +40,13 @@ if [ ! -d "$1/disk/upper" ]; then
   rm -rf "$1/disk/new"
   cp -a "$1/upper" "$1/disk/new"
   mkdir -p "$1/disk/work"
+  sync --file-system "$1/disk"
   mv "$1/disk/new" "$1/disk/upper"
 fi
 mkdir -p "$1/disk/upper/etc/systemd/network"
 cp -a "$1/upper/etc/systemd/network/10-host0.network" "$1/disk/upper/etc/systemd/network/"
 cp -a --remove-destination "$1/upper/etc/resolv.conf" "$1/disk/upper/etc/resolv.conf"
+sync --file-system "$1/disk"
 shift
 exec "$@"
 """
@@ -83,6 +93,36 @@ def plain(place: Path) -> Path:
 def launcher(place: Path) -> tuple[str, ...]:
     """The words before a command that needs the machine's disk mounted."""
     return ("sh", "-c", MOUNT_DISK, "holdfast-lab", str(place)) if is_own(place) else ()
+
+
+@contextmanager
+def opened(place: Path, supervisor: int) -> Iterator[int | None]:
+    """Open a machine's disk where its supervisor has it mounted; None when that has just ended."""
+    try:
+        descriptor = os.open(f"/proc/{supervisor}/root{place / MOUNT}", os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    except (FileNotFoundError, ProcessLookupError):
+        yield None
+        return
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def shut_down(descriptor: int, place: Path) -> None:
+    """Stop the file system of a machine at once: all that it has not written to its disk is lost.
+
+    Raises LabError for any file system but the one on that machine's loop device: it could be this computer's own.
+    """
+    if not _lies_on_disk(descriptor, place):
+        raise LabError(f"refused to shut down a file system that is not on {place / IMAGE}")
+    fcntl.ioctl(descriptor, SHUTDOWN, NO_LOG_FLUSH)
+
+
+def _lies_on_disk(descriptor: int, place: Path) -> bool:
+    """An open file holds its file system, and that its device: the answer stays true until the file is closed."""
+    number = os.fstat(descriptor).st_dev
+    return place.is_relative_to(LABS) and device(place) == f"{os.major(number)}:{os.minor(number)}"
 
 
 def wait_released(lab: str) -> None:

@@ -27,12 +27,13 @@ class LabHypervisor:
             self._lacks[capability] = _lacks(self.plan, capability)
         return self._lacks[capability]
 
-    def power_off(self, host: str) -> Injection:
-        """Cut the power; healing gives it back and waits until the machine answers SSH."""
-        self._known(host)
-        name = self.plan.name
-        shown = Evidence(power.argv("show", name, host), _said("off", f"{host} has no process and no cable"))
-        return _injection(power.argv("off", name, host), power_on.argv(self.plan, host), shown)
+    def power_off(self, *hosts: str) -> Injection:
+        """Cut the power of machines at the same moment; healing gives it back and waits until they answer SSH."""
+        for host in hosts:
+            self._known(host)
+        name, who = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
+        shown = Evidence(power.argv("show", name, *hosts), _said("off", f"{who} no process and no cable"))
+        return _injection(power.argv("off", name, *hosts), power_on.argv(self.plan, *hosts), shown)
 
     def freeze(self, host: str) -> Injection:
         """Stop a machine as if its virtual machine were paused; healing lets it go on.

@@ -1,4 +1,8 @@
-"""The image: a Debian root directory that every machine of a lab starts from, built once."""
+"""Images: the Debian root directories that the machines of a lab start from, each built once.
+
+There is one base image. Every other one is an overlay layer on the largest image whose packages it all wants, so it
+costs only the packages that are new.
+"""
 
 import hashlib
 import json
@@ -8,7 +12,8 @@ import shlex
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.lab.host import IMAGES, Say, environment, held, locked
@@ -28,15 +33,18 @@ BASE_PACKAGES = (
 )
 # What starts by itself, as shell patterns. All other units are off: apply decides what runs, the package of an
 # application may bring a service that takes another one's port, and some timers would hold apt's lock against apply.
-STARTED = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer"
+STARTED = "ssh*|systemd-*|getty@*|remote-fs.target|dpkg-db-backup.timer|logrotate.timer|lab-writeback.timer"
 HEARTBEAT_S = 5.0
-# What mmdebstrap prints when a phase begins, and what we say.
+NOTE = "image.json"
+# What a build prints when a phase begins, and what we say.
 PHASES = {
     "I: running apt-get update...": "reading the package lists",
     "I: downloading packages with apt...": "downloading the essential packages",
     "I: extracting archives...": "unpacking the essential packages",
     "I: installing essential packages...": "installing the essential packages",
     "I: installing remaining packages inside the chroot...": "downloading and installing the other packages",
+    "I: installing packages...": "downloading and installing the packages",
+    "I: running commands...": "building what Debian has as source only",
     "I: cleaning package lists and apt cache...": "cleaning up",
 }
 
@@ -59,6 +67,31 @@ printf 'PasswordAuthentication no\n' >"$1/etc/ssh/sshd_config.d/10-lab.conf"
 chroot "$1" systemctl --quiet enable systemd-networkd.service
 """
 
+# A stock kernel writes dirty pages back after 30 s. That setting is the whole computer's, and not ours to change.
+# Where it is longer, or writeback is off, a timer does that work: else a power cut would lose more than on a server.
+WRITEBACK_HOOK = r"""set -eu
+cat >"$1/usr/lib/systemd/system/lab-writeback.service" <<'END'
+[Unit]
+Description=Write dirty pages back, as a stock kernel does
+[Service]
+Type=oneshot
+LogLevelMax=notice
+WorkingDirectory=/proc/sys/vm
+ExecCondition=sh -c '[ $$(cat dirty_expire_centisecs) -gt 3000 ] || [ $$(cat dirty_writeback_centisecs) -eq 0 ]'
+ExecStart=sync --file-system /
+END
+cat >"$1/usr/lib/systemd/system/lab-writeback.timer" <<'END'
+[Timer]
+OnActiveSec=29
+OnUnitActiveSec=29
+OnUnitInactiveSec=29
+AccuracySec=100ms
+[Install]
+WantedBy=timers.target
+END
+chroot "$1" systemctl --quiet enable lab-writeback.timer
+"""
+
 DISABLE_HOOK = f"""\
 set -eu
 for unit in $(chroot "$1" systemctl list-unit-files --state=enabled --no-legend | cut -d ' ' -f 1); do
@@ -69,42 +102,107 @@ for unit in $(chroot "$1" systemctl list-unit-files --state=enabled --no-legend 
 done
 """
 
+MMDEBSTRAP = (
+    "mmdebstrap",
+    "--variant=minbase",
+    f"--include={','.join(BASE_PACKAGES)}",
+    "--dpkgopt=path-exclude=/usr/share/man/*",
+    f"--essential-hook={ESSENTIAL_HOOK}",
+    *(f"--customize-hook={hook}" for hook in (CUSTOMIZE_HOOK, WRITEBACK_HOOK, DISABLE_HOOK)),
+    SUITE,
+)
 
-def image_name(plan: LabPlan) -> str:
-    """The digest of everything the image is made from."""
-    return hashlib.sha256(json.dumps(mmdebstrap_options(plan)).encode()).hexdigest()[:IMAGE_NAME_LENGTH]
+# Arguments: where to mount the new image, overlay options, shell lines to run in it, a last hook, packages.
+LAYER = r"""set -eu
+root=$1 options=$2 commands=$3 hook=$4
+shift 4
+mount -t overlay overlay -o "$options" "$root"
+mount -t proc proc "$root/proc"
+mount -t sysfs -o ro sysfs "$root/sys"
+cp --dereference /etc/resolv.conf "$root/etc/resolv.conf"
+printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
+chmod 755 "$root/usr/sbin/policy-rc.d"
+export DEBIAN_FRONTEND=noninteractive
+unset TMPDIR
+echo "I: running apt-get update..."
+chroot "$root" apt-get update --error-on=any
+echo "I: installing packages..."
+chroot "$root" apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"
+[ -z "$commands" ] || echo "I: running commands..."
+chroot "$root" sh -euc "$commands"
+echo "I: cleaning package lists and apt cache..."
+chroot "$root" apt-get distclean
+rm "$root/usr/sbin/policy-rc.d" "$root/etc/resolv.conf"
+: >"$root/etc/machine-id"
+sh -c "$hook" holdfast-lab "$root"
+"""
+
+# Images that another version of this module made are not built upon.
+METHOD = hashlib.sha256(json.dumps([MMDEBSTRAP, LAYER]).encode()).hexdigest()
 
 
-def rootfs(name: str) -> Path:
-    """Where the image called `name` is, or will be."""
-    return IMAGES / name / "rootfs"
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What an image has beyond the base: Debian packages, and the results of shell commands."""
+
+    packages: frozenset[str] = frozenset()
+    commands: frozenset[str] = frozenset()
+
+    @property
+    def name(self) -> str:
+        """The digest of everything the image is made from."""
+        text = json.dumps([METHOD, sorted(self.packages), sorted(self.commands)])
+        return hashlib.sha256(text.encode()).hexdigest()[:IMAGE_NAME_LENGTH]
 
 
-def mmdebstrap_options(plan: LabPlan) -> list[str]:
-    """What mmdebstrap is told, in an order that does not depend on the plan's."""
-    packages = sorted({*BASE_PACKAGES, *plan.packages})
-    return [
-        "--variant=minbase",
-        f"--include={','.join(packages)}",
-        "--dpkgopt=path-exclude=/usr/share/man/*",
-        f"--essential-hook={ESSENTIAL_HOOK}",
-        *(f'--customize-hook=chroot "$1" {shlex.join(command)}' for command in plan.commands),
-        f"--customize-hook={CUSTOMIZE_HOOK}",
-        f"--customize-hook={DISABLE_HOOK}",
-        SUITE,
-    ]
+BASE = Contents()
+
+
+def contents(plan: LabPlan) -> Contents:
+    """What the machines of a plan need in their image."""
+    return Contents(frozenset(plan.packages) - set(BASE_PACKAGES), frozenset(map(shlex.join, plan.commands)))
+
+
+def parent_of(wanted: Contents, built: Iterable[Contents]) -> Contents:
+    """The image to build upon: the largest that has nothing else, for a spare package would hide a missing one."""
+    fitting = [each for each in built if each.packages <= wanted.packages and each.commands <= wanted.commands]
+    return max(fitting, key=lambda each: (len(each.commands), len(each.packages), each.name), default=BASE)
+
+
+def layers(name: str) -> list[Path]:
+    """The directories of an image as overlayfs wants them, the base last. One that was removed is still named."""
+    note = IMAGES / name / NOTE
+    parent = json.loads(note.read_text())["parent"] if note.exists() else ""
+    return [IMAGES / name / "rootfs", *(layers(parent) if parent else ())]
+
+
+def lowerdir(name: str) -> str:
+    """The option of an overlay mount that has an image below it."""
+    return f"lowerdir={':'.join(map(str, layers(name)))}"
+
+
+def is_built(name: str) -> bool:
+    """Whether all layers of an image are there."""
+    return all(layer.is_dir() for layer in layers(name))
 
 
 def ensure(plan: LabPlan, say: Say) -> str:
     """Build the plan's image unless it is there already; return its name. Raises LabError."""
-    name = image_name(plan)
-    if rootfs(name).is_dir():
-        return name
-    with locked("image", say):
-        _remove_drafts()
-        if not rootfs(name).is_dir():
-            _build(plan, name, say)
-    return name
+    wanted = contents(plan)
+    if not is_built(wanted.name):
+        with locked("image", say):
+            _remove_drafts()
+            if not is_built(BASE.name):
+                _build_base(say)
+            if not is_built(wanted.name):
+                _build_layer(wanted, parent_of(wanted, _built()), say)
+    return wanted.name
+
+
+def _built() -> list[Contents]:
+    notes = {path.parent.name: json.loads(path.read_text()) for path in IMAGES.glob(f"*/{NOTE}")}
+    found = {name: Contents(frozenset(note["packages"]), frozenset(note["commands"])) for name, note in notes.items()}
+    return [each for name, each in found.items() if each.name == name and is_built(name)]
 
 
 def sweep(say: Say) -> None:
@@ -119,19 +217,43 @@ def _remove_drafts() -> None:
         shutil.rmtree(draft)
 
 
-def _build(plan: LabPlan, name: str, say: Say) -> None:
-    started = time.monotonic()
-    extra = f"and the {len(plan.packages)} packages of the cluster" if plan.packages else "base packages only"
-    say(f"building the machine image: Debian {SUITE}, {extra} (once; half a minute to two)")
-    place = IMAGES / f"{name}.tmp"
-    place.mkdir(parents=True)
-    log = place / "build.log"
-    argv = [*_alone(), "mmdebstrap", *mmdebstrap_options(plan), str(place / "rootfs")]
-    if _follow(argv, log, say) != 0:
+def _build_base(say: Say) -> None:
+    say(f"building the base image of all labs: Debian {SUITE} (once; about a minute)")
+    _build(BASE, "", [*MMDEBSTRAP, str(_draft(BASE) / "rootfs")], say)
+
+
+def _build_layer(wanted: Contents, parent: Contents, say: Say) -> None:
+    packages, commands = sorted(wanted.packages - parent.packages), sorted(wanted.commands - parent.commands)
+    say(f"building the machine image: {len(packages)} of its {len(wanted.packages)} packages are new (once)")
+    draft = _draft(wanted)
+    for part in ("rootfs", "work", "mount"):
+        (draft / part).mkdir()
+        (draft / part).chmod(0o755)
+    # Without these features a layer is plain files, whatever this computer's defaults are.
+    plain = "index=off,metacopy=off,redirect_dir=off"
+    options = f"{lowerdir(parent.name)},upperdir={draft}/rootfs,workdir={draft}/work,{plain}"
+    arguments = [str(draft / "mount"), options, "\n".join(commands), DISABLE_HOOK, *packages]
+    _build(wanted, parent.name, ["sh", "-c", LAYER, "holdfast-lab", *arguments], say)
+
+
+def _draft(wanted: Contents) -> Path:
+    place = IMAGES / f"{wanted.name}.tmp"
+    place.mkdir(parents=True, exist_ok=True)
+    return place
+
+
+def _build(wanted: Contents, parent: str, argv: Sequence[str], say: Say) -> None:
+    started, draft = time.monotonic(), _draft(wanted)
+    log = draft / "build.log"
+    if _follow([*_alone(), *argv], log, say) != 0:
         raise LabError(f"building the machine image failed (all of it: {log}):\n{complaints(log.read_text())}")
+    note = {"parent": parent, "packages": sorted(wanted.packages), "commands": sorted(wanted.commands)}
+    (draft / NOTE).write_text(json.dumps(note))
+    # What is there has lost a layer below it.
+    shutil.rmtree(IMAGES / wanted.name, ignore_errors=True)
     # A crash of this computer must not leave an image that looks whole and has empty files.
     os.sync()
-    place.rename(IMAGES / name)
+    draft.rename(IMAGES / wanted.name)
     say(f"image built in {time.monotonic() - started:.0f} s")
 
 
@@ -150,7 +272,7 @@ def _alone() -> list[str]:
 
 
 def _follow(argv: Sequence[str], log: Path, say: Say) -> int:
-    """Run mmdebstrap, tell its phases and that it is still alive; return its exit code."""
+    """Run a build, tell its phases and that it is still alive; return its exit code."""
     started = time.monotonic()
     phase = "starting"
     with log.open("w") as record, _spawn(argv) as process:

@@ -8,10 +8,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.lab import cuts, disk, freezer, image, machine, network, owner, slow_disk, slow_link
+from holdfast.lab import cuts, disk, freezer, image, machine, network, owner, power, slow_disk, slow_link
 from holdfast.lab.host import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
-from holdfast.lab.power import kill
 from holdfast.lab.processes import Processes, running
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
@@ -42,7 +41,7 @@ class Lab:
             self._record()
             self._heal()
             network.ensure(self.plan, self._say)
-            self._warn_of_no_resolver()
+            self._warn()
             self._create_missing()
             self._start_missing(self.plan.machines)
         machines, took_s = len(self.plan.machines), time.monotonic() - started
@@ -53,8 +52,7 @@ class Lab:
         name = self.plan.name
         with self._locked():
             self._heal()
-            for host in machine.names(name):
-                kill(name, host)
+            power.cut(name, machine.names(name))
             machine.remove_cgroups(name)
             disk.wait_released(name)
             network.remove(name, self._say)
@@ -74,17 +72,17 @@ class Lab:
         made, on = machine.names(self.plan.name), running(self.plan.name)
         return tuple(self._state(one, made, on) for one in self.plan.machines)
 
-    def power_off(self, name: str) -> None:
-        """Cut a machine's power: everything in it is gone at once, its disk stays."""
+    def power_off(self, *names: str) -> None:
+        """Cut the power of machines at the same moment: their disks keep only what was written to them."""
         require_lab()
-        kill(self.plan.name, self._existing(name).name)
+        power.cut(self.plan.name, [self._existing(name).name for name in names])
 
-    def power_on(self, name: str) -> None:
-        """Start a machine on the disk it had, and wait until it answers SSH."""
-        one = self._existing(name)
+    def power_on(self, *names: str) -> None:
+        """Start machines on the disks they had, and wait until they answer SSH."""
+        machines = [self._existing(name) for name in names]
         with self._locked():
             network.ensure(self.plan, self._say)
-            self._start_missing([one])
+            self._start_missing(machines)
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
         """The command that enters a running machine as root, without SSH."""
@@ -135,9 +133,11 @@ class Lab:
         draft.write_text(json.dumps(before | layout(self.plan) | {owner.FOLDER: self.plan.folder}, indent=2) + "\n")
         draft.rename(note)
 
-    def _warn_of_no_resolver(self) -> None:
+    def _warn(self) -> None:
         if "nameserver" not in network.resolv_conf():
             self._say("this computer's name server is for itself only: machines cannot look up names")
+        if why := disk.obstacle():
+            self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {why}")
 
     def _create_missing(self) -> None:
         missing = [one for one in self.plan.machines if one.name not in machine.names(self.plan.name)]
@@ -151,7 +151,7 @@ class Lab:
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
         """Start those that are off, then wait until all of them answer SSH."""
         on = running(self.plan.name)
-        for one in machines:
+        for one in dict.fromkeys(machines):
             if one.name not in on:
                 self._say(f"starting {one.name} ({one.address})")
                 machine.start(self.plan, one)
@@ -191,7 +191,8 @@ def remove_images() -> None:
     """Remove every image that no lab uses, and the state directory when nothing else is in it."""
     require_lab()
     with locked("image", lambda _: None):
-        used = {path.read_text() for path in LABS.glob("*/machines/*/image")}
+        names = {path.read_text() for path in LABS.glob("*/machines/*/image")}
+        used = {layer.parent.name for name in names for layer in image.layers(name)}
         for place in IMAGES.glob("*"):
             if place.name not in used:
                 shutil.rmtree(place)

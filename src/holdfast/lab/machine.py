@@ -147,13 +147,13 @@ def host_key(lab: str, host: str) -> str:
 def start(plan: LabPlan, machine: MachinePlan) -> None:
     """Power the machine on; it goes on booting after this returns. Raises LabError."""
     place = directory(plan.name, machine.name)
-    lower = image.rootfs((place / "image").read_text())
-    if not lower.is_dir():
-        raise LabError(f"machine {machine.name}: its image {lower.parent.name} was removed; lab down, then up")
+    name = (place / "image").read_text()
+    if not image.is_built(name):
+        raise LabError(f"machine {machine.name}: its image {name} was removed; lab down, then up")
     network.remove_link(link_name(plan.name, machine.name))
     _write(place / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
     _write(place / "upper/etc/resolv.conf", network.resolv_conf())
-    command = [*_launcher(plan.name, machine.name, lower), *nspawn_argv(plan.name, machine.name)]
+    command = [*_launcher(plan.name, machine.name, name), *nspawn_argv(plan.name, machine.name)]
     if systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])
     else:
@@ -167,10 +167,10 @@ def _network_file(plan: LabPlan, machine: MachinePlan) -> str:
     )
 
 
-def _launcher(lab: str, host: str, lower: Path) -> list[str]:
+def _launcher(lab: str, host: str, image_name: str) -> list[str]:
     place = directory(lab, host)
     upper, work = disk.layers(place)
-    overlay = f"lowerdir={lower},upperdir={upper},workdir={work}"
+    overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
     group = "" if systemd_host() else f"holdfast/{lab}/{host}"
     arguments = [str(place / "console.log"), overlay, str(place / "root"), str(disk.plain(place)), group]
     return [*PRIVATE_MOUNTS, *disk.launcher(place), "sh", "-c", LAUNCH, "holdfast-lab", *arguments]

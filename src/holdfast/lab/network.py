@@ -2,6 +2,7 @@
 
 import ipaddress
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -46,6 +47,11 @@ def remove(lab: str, say: Say) -> None:
         _close_forwarding(bridge_name(lab))
         if not any(path.name != lab for path in LABS.glob("*")):
             _restore_forwarding()
+
+
+def unplug(names: Sequence[str]) -> None:
+    """Take network interfaces down, all within a millisecond or so; deleting one takes far longer."""
+    attempt(["ip", "-force", "-batch", "-"], "".join(f"link set {name} down\n" for name in names))
 
 
 def remove_link(name: str) -> None:

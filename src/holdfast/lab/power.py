@@ -1,6 +1,7 @@
-"""The power switch of one machine as a command of its own, for faults: `python -m holdfast.lab.power VERB LAB HOST`.
+"""The power switch of machines as a command of its own, for faults: `python -m holdfast.lab.power VERB LAB HOST...`.
 
-``off``, or ``show``, which prints ``on`` or ``off``. Loads little: the moment of the cut must not be blurred.
+``off``, or ``show``, which prints ``off`` when all of them are, else ``on``. Loads little: the moment of the cut must
+not be blurred.
 """
 
 import os
@@ -8,11 +9,11 @@ import signal
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
-from holdfast.lab import network
+from holdfast.lab import disk, network
 from holdfast.lab.plan import LabError, link_name
-from holdfast.lab.processes import running
+from holdfast.lab.processes import directory, running
 
 GONE_WITHIN_S = 20.0
 # How long nspawn may take to remove its own traces once its PID 1 is dead.
@@ -20,26 +21,49 @@ TIDY_WITHIN_S = 3.0
 POLL_S = 0.02
 
 
-def argv(verb: str, lab: str, host: str) -> tuple[str, ...]:
+def argv(verb: str, lab: str, *hosts: str) -> tuple[str, ...]:
     """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.power", verb, lab, host)
+    return (sys.executable, "-I", "-m", "holdfast.lab.power", verb, lab, *hosts)
 
 
-def kill(lab: str, host: str) -> None:
-    """Cut the power: PID 1 dies by SIGKILL and everything in the machine with it. Raises LabError."""
-    # The cable goes first: the kernel closes a dead process's connections politely, a dead server does not.
-    network.remove_link(link_name(lab, host))
+def cut(lab: str, hosts: Sequence[str]) -> None:
+    """Cut the power of machines at the same moment: they fall silent, lose what they have not flushed, and die.
+
+    Raises LabError.
+    """
+    links = [link_name(lab, host) for host in hosts]
+    booted = {directory(lab, host): each for host, each in running(lab).items() if host in hosts and each.init}
+    try:
+        with ExitStack() as stack:
+            disks = {
+                place: stack.enter_context(disk.opened(place, each.supervisor))
+                for place, each in booted.items()
+                if disk.is_own(place)
+            }
+            # Cables first: a server without power neither reports errors of its disk nor closes its connections.
+            network.unplug(links)
+            for place, descriptor in disks.items():
+                if descriptor is not None:
+                    disk.shut_down(descriptor, place)
+    finally:
+        _kill_all(lab, hosts)
+        for link in links:
+            network.remove_link(link)
+
+
+def _kill_all(lab: str, hosts: Sequence[str]) -> None:
+    """PID 1 dies by SIGKILL, and everything in its machine with it."""
     started = time.monotonic()
-    while (found := running(lab).get(host)) is not None:
+    while left := {host: found for host, found in running(lab).items() if host in hosts}:
         waited_s = time.monotonic() - started
-        if waited_s > GONE_WITHIN_S:
-            raise LabError(f"machine {host} does not die: process {found.supervisor} outlived SIGKILL")
-        if found.init is not None:
-            _kill(found.init)
-        elif waited_s > TIDY_WITHIN_S:
-            _kill(found.supervisor)
+        for host, found in left.items():
+            if waited_s > GONE_WITHIN_S:
+                raise LabError(f"machine {host} does not die: process {found.supervisor} outlived SIGKILL")
+            if found.init is not None:
+                _kill(found.init)
+            elif waited_s > TIDY_WITHIN_S:
+                _kill(found.supervisor)
         time.sleep(POLL_S)
-    network.remove_link(link_name(lab, host))
 
 
 def _kill(pid: int) -> None:
@@ -49,10 +73,10 @@ def _kill(pid: int) -> None:
 
 def main(arguments: Sequence[str]) -> str:
     """Move the power or look at it; return what there is to say. Raises LabError."""
-    verb, lab, host = arguments
+    verb, lab, *hosts = arguments
     if verb == "off":
-        kill(lab, host)
-    return "on" if host in running(lab) else "off"
+        cut(lab, hosts)
+    return "on" if running(lab).keys() & hosts else "off"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Power given back to one machine as a command of its own, for faults: `python -m holdfast.lab.power_on PLAN HOST`.
+"""Power given back to machines as a command of its own, for faults: `python -m holdfast.lab.power_on PLAN HOST...`.
 
 PLAN is what `plan_text` returns. A dead man's switch needs no cluster file for it; a machine that was removed
 meanwhile needs no power.
@@ -13,9 +13,9 @@ from holdfast.lab import machine
 from holdfast.lab.lab import Lab, LabError, LabPlan, MachinePlan
 
 
-def argv(plan: LabPlan, host: str) -> tuple[str, ...]:
+def argv(plan: LabPlan, *hosts: str) -> tuple[str, ...]:
     """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.power_on", plan_text(plan), host)
+    return (sys.executable, "-I", "-m", "holdfast.lab.power_on", plan_text(plan), *hosts)
 
 
 def plan_text(plan: LabPlan) -> str:
@@ -32,11 +32,11 @@ def plan_of(text: str) -> LabPlan:
 
 
 def main(arguments: Sequence[str]) -> None:
-    """Give the power back and wait until the machine answers SSH. Raises LabError."""
-    text, host = arguments
+    """Give the power back and wait until the machines answer SSH. Raises LabError."""
+    text, *hosts = arguments
     plan = plan_of(text)
-    if host in machine.names(plan.name):
-        Lab(plan, lambda said: None).power_on(host)
+    if made := [host for host in hosts if host in machine.names(plan.name)]:
+        Lab(plan, lambda said: None).power_on(*made)
 
 
 if __name__ == "__main__":

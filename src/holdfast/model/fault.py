@@ -66,8 +66,8 @@ class Hypervisor(Protocol):
         """Return why this hypervisor cannot do that, "" when it can."""
         ...
 
-    def power_off(self, host: str) -> Injection:
-        """Cut the power; healing gives it back."""
+    def power_off(self, *hosts: str) -> Injection:
+        """Cut the power of hosts at the same moment: they lose what they have not flushed. Healing gives it back."""
         ...
 
     def freeze(self, host: str) -> Injection:

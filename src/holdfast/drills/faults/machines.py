@@ -86,7 +86,7 @@ def _powered() -> tuple[Fault, ...]:
             "cut the power of {hosts}",
             "{hosts} vanished without a word and came back later",
             "power",
-            lambda hypervisor, targets: tuple(hypervisor.power_off(host) for host in targets.hosts),
+            lambda hypervisor, targets: (hypervisor.power_off(*targets.hosts),),
             hold_s=40.0,
         ),
         _underneath(
