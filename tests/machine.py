@@ -233,9 +233,9 @@ class Machine:
         if "large" in request:
             self.kept[request["large"]] = base64.b64encode(self.heard).decode()
             return [{"event": "answer", "answer": {}}]
-        self.kept |= request["files"]
-        missing = [name for name in request["names"] if name not in self.kept]
+        missing = [name for name in request["names"] if name not in self.kept | request["files"]]
         if not missing:
+            self.kept |= request["files"]
             self.ledger["state"] = request["stamp"]
             self.kept = {name: self.kept[name] for name in request["names"]}
         return [{"event": "answer", "answer": {"missing": missing}}]

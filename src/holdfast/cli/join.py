@@ -36,7 +36,9 @@ def join(
         except WrongKeyError as error:
             problem = str(error)
         else:
-            say(f"this folder knows the cluster as {found.by} left it at {found.at}. Next: holdfast plan")
+            for warning in found.warnings:
+                say(warning)
+            say(f"this folder knows the cluster as {found.stamp.by} left it at {found.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(f"{problem}\nset {KEY_VARIABLE} to what holdfast state key prints for the last operator")
 

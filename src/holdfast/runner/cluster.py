@@ -30,7 +30,7 @@ from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.site import RunError, Site, UnreachableError
-from holdfast.runner.state import Stamp
+from holdfast.runner.state import Joined
 from holdfast.runner.transition import Reach, Transition, forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
@@ -86,7 +86,7 @@ class Cluster:
             readings = await survey(self.design, fleet)
             return judge(self.design, await explained(self.design, fleet, self._values, readings, thorough))
 
-    async def pull_state(self, key: str) -> Stamp:
+    async def pull_state(self, key: str) -> Joined:
         """Put the newest state that the servers keep into this folder; that of a storage elsewhere if none does.
 
         Raises RunError, UnreachableError.

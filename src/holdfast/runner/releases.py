@@ -88,17 +88,32 @@ class Releases:
         private_folder(path.parent)
         fresh = path.with_suffix(".new")
         try:
+            fresh.touch(0o600)
             with fresh.open("wb") as file:
                 yield file
+            self._checksum_file(digest).unlink(missing_ok=True)
             fresh.replace(path)
+            self.checksum(digest)
         finally:
             fresh.unlink(missing_ok=True)
 
+    def checksum(self, digest: str) -> str:
+        """Return the SHA-256 that a content's archive had when it was stored; its digest tells only its inputs."""
+        note = self._checksum_file(digest)
+        # Earlier versions noted none.
+        if not note.exists() or not note.stat().st_size:
+            private_folder(note.parent)
+            note.touch(0o600)
+            note.write_text(_sha256(self._path(digest)))
+        return note.read_text()
+
     def packed(self, digest: str) -> Path:
-        """Return the file with a content. Raises RunError when it is not in the store."""
+        """Return the file with a content. Raises RunError when it is not in the store, or not as it was stored."""
         path = self._path(digest)
         if not path.exists():
             raise RunError(f"release {digest[:12]} is not in {self.folder / 'releases'}")
+        if _sha256(path) != self.checksum(digest):
+            raise RunError(f"{path} has changed since it was stored: remove it, and holdfast join gets it again")
         return path
 
     def unpack(self, release: str, folder: Path) -> None:
@@ -155,7 +170,11 @@ class Releases:
         known = {digest for line in lines for release in line for digest in contents(release)} & self.there()
         known |= {piece for digest in known for piece in pieces_of(self._path(digest))}
         for old in self.there() - known:
+            self._checksum_file(old).unlink(missing_ok=True)
             self._path(old).unlink()
+
+    def _checksum_file(self, digest: str) -> Path:
+        return self.folder / "checksums" / digest
 
     def _path(self, digest: str) -> Path:
         return self.folder / "releases" / f"{digest}{_SUFFIX}"
@@ -210,8 +229,12 @@ def split(tree: Tree, folder: Path) -> Split:
 
 
 def _piece_of(path: Path, mode: int) -> str:
+    return piece_name(_sha256(path), mode)
+
+
+def _sha256(path: Path) -> str:
     with path.open("rb") as file:
-        return piece_name(file_digest(file, "sha256").hexdigest(), mode)
+        return file_digest(file, "sha256").hexdigest()
 
 
 def packed(tree: Tree) -> bytes:

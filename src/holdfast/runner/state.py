@@ -1,48 +1,43 @@
 """The cluster's state (vault, releases, history) on its servers, so that another computer can go on.
 
 It is sealed there: only the recovery key opens it. Each change of the cluster brings it up to date on every server.
+What comes back is a stranger's until `sealing` has opened it: names, numbers and contents alike.
 """
 
 import base64
 import io
 import json
-import os
 import secrets
 import tarfile
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from functools import cache, partial
-from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
 from holdfast.model.backup import StateCopy
 from holdfast.model.parts import put_values
-from holdfast.runner import agent
+from holdfast.runner import agent, sealing
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.archives import extract_here
-from holdfast.runner.releases import packed
+from holdfast.runner.releases import Releases, packed
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
+from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
 from holdfast.runner.site import RunError
 from holdfast.runner.vault import private_folder
-from holdfast.wire.base import Wire
+from holdfast.wire.base import Wire, WireError
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
-STAMP = "state.json"
 LAYOUT = "layout.json"
-# The one file that names all others.
-CURRENT = "current"
-RELEASES = "releases"
 # So many of the last runs come along with their plans and journals.
 RUNS = 200
-_NONCE_BYTES = 12
-_TOP = ("vault.json", "known_hosts.json", "ca.crt", LAYOUT, STAMP)
+_HOST_KEYS = "known_hosts.json"
+_TOP = (VAULT, _HOST_KEYS, "ca.crt", LAYOUT, STAMP)
+# All servers are new ones after a fire: the host keys of those before would keep everybody out.
+_OF_LOST_SERVERS = (_HOST_KEYS, LAYOUT)
 
 
 class NoStateError(RunError):
@@ -54,18 +49,25 @@ class WrongKeyError(RunError):
 
 
 @dataclass(frozen=True, slots=True)
-class Stamp:
-    """Which state it is: ``number`` rises with each change, ``id`` tells two of one number apart; whose, and why."""
+class Joined:
+    """Which state a folder has got, and what was wrong with the copies of it."""
 
-    number: int = 0
-    id: str = ""
-    at: str = ""
-    by: str = ""
-    command: str = ""
+    stamp: Stamp
+    warnings: tuple[str, ...]
 
-    def follows(self, other: "Stamp") -> bool:
-        """Whether this one was made by somebody who did not have the other one, or after it."""
-        return self.number > other.number or (self.number == other.number and self.id != other.id)
+
+@dataclass(frozen=True, slots=True)
+class _Copy:
+    """The sealed files of a server, a storage or a folder.
+
+    ``current``: None when the key does not open it. ``claimed``: what a server's ledger says, which proves nothing.
+    """
+
+    place: str
+    names: frozenset[str]
+    read: Callable[[str], Awaitable[bytes]]
+    current: Current | None
+    claimed: Stamp
 
 
 def read_stamp(folder: Path) -> Stamp:
@@ -76,9 +78,16 @@ def read_stamp(folder: Path) -> Stamp:
         return Stamp()
 
 
+def _claimed(said: Mapping[str, Any]) -> Stamp:
+    """Return the stamp in a server's ledger: fit to be compared and printed, whatever stands there."""
+    number = said.get("number")
+    words = ("".join(filter(str.isprintable, str(said.get(name, "")))) for name in ("id", "at", "by", "command"))
+    return Stamp(number if isinstance(number, int) else 0, *words)
+
+
 def refuse_stale(stamps: Iterable[Mapping[str, Any]], folder: Path) -> None:
     """Raise RunError when the stamps of servers tell of a change that an operator's folder does not know."""
-    there = max((Stamp(**each) for each in stamps), key=lambda stamp: stamp.number, default=Stamp())
+    there = max(map(_claimed, stamps), key=lambda stamp: stamp.number, default=Stamp())
     if there.follows(read_stamp(folder)):
         raise RunError(
             f"{there.by} changed the cluster at {there.at} (holdfast {there.command}), and this folder does not "
@@ -93,27 +102,38 @@ async def listings(fleet: Fleet) -> dict[str, agent.Data]:
 
 
 async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, str]:
-    """Bring the state that the servers keep up to date; return the hosts where that failed, with the reason."""
+    """Bring the state that the servers keep up to date; return the hosts where that failed, with the reason.
+
+    Raises RunError for a release that is damaged in the folder.
+    """
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
     stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
     (folder / STAMP).write_text(json.dumps(asdict(stamp)) + "\n")
-    releases = {path.name + _suffix(key): path for path in (folder / RELEASES).glob("*.tar.gz")}
-    request = {"names": [CURRENT, *releases], "stamp": asdict(stamp)}
-    small = {CURRENT: base64.b64encode(seal(key, packed(_small_files(folder)))).decode()}
+    releases = Releases(folder)
+    manifest = {digest: releases.checksum(digest) for digest in sorted(releases.there())}
+    digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
+    small = {CURRENT: base64.b64encode(sealing.seal(key, CURRENT, _packed(folder, manifest))).decode()}
+    request = {"names": [CURRENT, *digests], "stamp": asdict(stamp), "files": small}
 
     @cache
     def sealed(name: str) -> bytes:
-        return seal(key, releases[name].read_bytes())
+        return sealing.seal(key, name, releases.packed(digests[name]).read_bytes())
 
     async def one(_host: str, wire: Wire) -> None:
-        missing = (await agent.ask(wire, "state", request | {"files": small}))["missing"]
-        for name in missing:
+        missing = (await agent.ask(wire, "state", request))["missing"]
+        for name in (each for each in digests if each in missing):
             large = {"large": name, "size_bytes": len(sealed(name))}
             await agent.ask(wire, "state", large, agent.once(sealed(name)))
         if missing:
-            await agent.ask(wire, "state", request | {"files": {}})
+            await agent.ask(wire, "state", request)
 
     return (await each_host(fleet, one))[1]
+
+
+def _packed(folder: Path, manifest: Mapping[str, str]) -> bytes:
+    with TemporaryDirectory() as name:
+        Path(name, MANIFEST).write_text(json.dumps(manifest))
+        return packed(((MANIFEST, Path(name, MANIFEST), 0o600), *_small_files(folder)))
 
 
 def _small_files(folder: Path) -> Iterator[tuple[str, Path, int]]:
@@ -126,43 +146,64 @@ def _small_files(folder: Path) -> Iterator[tuple[str, Path, int]]:
             yield str(path.relative_to(folder)), path, 0o600
 
 
-async def pull(fleet: Fleet, key: str, folder: Path) -> Stamp:
+async def pull(fleet: Fleet, key: str, folder: Path) -> Joined:
     """Put the newest state that any server keeps into an operator's folder.
 
-    Raises NoStateError when there is none, RunError when the key does not open it, or the folder has a newer one.
+    Raises NoStateError when all say that they have none, RunError when the key does not open it, or the folder has a
+    newer one.
     """
-    wire, listing = await _newest(fleet)
-    return await _open(partial(_read, wire), listing["names"], key, folder)
+    return await _open(await _on_servers(fleet, key), key, folder)
 
 
 async def pull_runs(fleet: Fleet, key: str, folder: Path) -> None:
     """Add the runs of other operators to a folder, which stays stale in all else. Raises RunError."""
     if not fleet.wires:
         raise RunError("no host answered")
-    wire, listing = await _newest(fleet)
-    if not Stamp(**listing["stamp"]).follows(read_stamp(folder)):
+    own, found = read_stamp(folder), await listings(fleet)
+    if found and not any(_claimed(each["stamp"]).follows(own) for each in found.values()):
         return
     try:
-        current = unseal(key, await _read(wire, CURRENT))
+        current = _newest(await _on_servers(fleet, key))
     except WrongKeyError:
         raise RunError("the cluster has a new recovery key: holdfast join asks for it") from None
-    with _unpacked(current, folder) as fresh:
-        _move(fresh.glob("runs/*/*"), fresh, folder)
+    if current.stamp.follows(own):
+        with _unpacked(current.archive, folder) as fresh:
+            _move(fresh.glob("runs/*/*"), fresh, folder)
 
 
-async def _newest(fleet: Fleet) -> tuple[Wire, agent.Data]:
-    found = await listings(fleet)
-    if not found:
-        raise NoStateError("no server keeps a state: the cluster was never applied, or by an older version only")
-    host = max(found, key=lambda each: found[each]["stamp"]["number"])
-    return fleet.wires[host], found[host]
+async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
+    """Return the copies that hosts keep. Without any, raises NoStateError if all have answered, else RunError."""
+
+    async def one(host: str, wire: Wire) -> _Copy | None:
+        answer = await agent.ask(wire, "state", {"wanted": CURRENT})
+        if not answer["data"]:
+            return None
+        current = sealing.open_current(key, _decoded(answer["data"]))
+        names = frozenset(map(str, answer["names"]))
+        return _Copy(host, names, partial(_read, wire), current, _claimed(answer["stamp"]))
+
+    answers, failures = await each_host(fleet, one)
+    if copies := [copy for copy in answers.values() if copy]:
+        return copies
+    # Whoever is asked to `recall` gets the storage's credentials: one server's word is not enough for that.
+    if silent := {**fleet.unreachable, **failures}:
+        raise RunError("\n".join(("no server that answers keeps a state, but these may:", *silent.values())))
+    raise NoStateError("no server keeps a state: the cluster was never applied, or by an older version only")
 
 
 async def _read(wire: Wire, name: str) -> bytes:
-    return base64.b64decode((await agent.ask(wire, "state", {"wanted": name}))["data"])
+    return _decoded((await agent.ask(wire, "state", {"wanted": name}))["data"])
 
 
-async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path) -> Stamp:
+def _decoded(data: object) -> bytes:
+    """Return what a server sent in base64; nothing for anything else."""
+    try:
+        return base64.b64decode(str(data))
+    except ValueError:
+        return b""
+
+
+async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path) -> Joined:
     """Have a server get the newest state that is kept outside of the cluster, and put it into an operator's folder.
 
     ``values``: those that the copies name. Raises RunError with the reason of each when none can be had, when the key
@@ -178,58 +219,104 @@ async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str]
             reasons.append(f"{copy.place}: {error}")
             continue
         if CURRENT in there:
-            found.append({name: base64.b64decode(data) for name, data in there.items()})
+            found.append(_copy_of(copy.place, {name: _decoded(data) for name, data in there.items()}, key))
         else:
             reasons.append(f"{copy.place} has no state of this cluster")
     if not found:
         raise RunError("\n".join(("no server keeps a state, and no storage gives one:", *reasons)))
-    return await _open_copy(max(found, key=lambda files: _stamp_in(key, files[CURRENT]).number), key, folder)
+    return await _open(found, key, folder, _OF_LOST_SERVERS)
 
 
-def _stamp_in(key: str, current: bytes) -> Stamp:
-    with tarfile.open(fileobj=io.BytesIO(unseal(key, current))) as tar:
-        return Stamp(**json.load(tar.extractfile(STAMP) or io.BytesIO(b"{}")))
-
-
-async def take(copy: Path, key: str, folder: Path) -> Stamp:
+async def take(copy: Path, key: str, folder: Path) -> Joined:
     """Put the state that a folder has into an operator's: one that backups kept when no server is left.
 
     Raises RunError when it has none, when the key does not open it, or the operator's folder has a newer one.
     """
-    if CURRENT not in _names(copy):
+    if not (copy / CURRENT).is_file():
         raise RunError(f"{copy} has no file {CURRENT}: it is no copy of a cluster's state")
-    return await _open_copy({name: (copy / name).read_bytes() for name in _names(copy)}, key, folder)
+    files = {path.name: path.read_bytes() for path in copy.iterdir() if path.is_file()}
+    return await _open([_copy_of(str(copy), files, key)], key, folder, _OF_LOST_SERVERS)
 
 
-async def _open_copy(files: Mapping[str, bytes], key: str, folder: Path) -> Stamp:
+def _copy_of(place: str, files: Mapping[str, bytes], key: str) -> _Copy:
     async def read(name: str) -> bytes:
         return files[name]
 
-    # All servers are new ones: the host keys of those before would keep everybody out.
-    return await _open(read, files, key, folder, without=("known_hosts.json", LAYOUT))
+    return _Copy(place, frozenset(files), read, sealing.open_current(key, files[CURRENT]), Stamp())
 
 
-async def _open(
-    read: Callable[[str], Awaitable[bytes]],
-    names: Iterable[str],
-    key: str,
-    folder: Path,
-    without: tuple[str, ...] = (),
-) -> Stamp:
-    """Put a state into an operator's folder, but for some files. Raises RunError when the folder's is newer."""
-    with _unpacked(unseal(key, await read(CURRENT)), folder) as fresh:
-        stamp = read_stamp(fresh)
-        if read_stamp(folder).number > stamp.number:
-            raise RunError(f"{folder} is newer than the state of {stamp.at} that is kept: nothing was changed")
-        (fresh / RELEASES).mkdir()
-        kept = {name.removesuffix(_suffix(key)): name for name in sorted(names)}
-        for release in sorted(kept.keys() - _names(folder / RELEASES)):
-            if release.endswith(".tar.gz"):
-                (fresh / RELEASES / release).write_bytes(unseal(key, await read(kept[release])))
+def _newest(copies: Sequence[_Copy]) -> Current:
+    """Return the state with the highest sealed stamp. Raises WrongKeyError."""
+    opened = [copy.current for copy in copies if copy.current]
+    newest = max(opened, key=lambda current: (current.stamp.number, current.stamp.at), default=None)
+    # A server that missed a rotation still has what the former key opens. A minority cannot keep operators out.
+    if newest and sum(not copy.current and copy.claimed.follows(newest.stamp) for copy in copies) < len(opened):
+        return newest
+    raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced")
+
+
+def _doubts(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
+    for copy in copies:
+        if not copy.current:
+            yield f"this recovery key does not open the state on {copy.place}: it has another key, or was changed"
+        elif copy.claimed.number > stamp.number:
+            yield f"{copy.place} claims a newer state than it keeps: look who is on that server"
+
+
+async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[str, ...] = ()) -> Joined:
+    """Put the newest state into a folder, but for some files. Raises RunError when the folder's is newer."""
+    current = _newest(copies)
+    if read_stamp(folder).number > current.stamp.number:
+        raise RunError(f"{folder} is newer than the state of {current.stamp.at} that is kept: nothing was changed")
+    releases, warnings = Releases(folder), list(_doubts(copies, current.stamp))
+    for digest, fetch in sorted(_lacking(copies, current, key, releases).items()):
+        if archive := await fetch():
+            with releases.receiving(digest) as file:
+                file.write(archive)
+        else:
+            # After a fire the vault must not be lost for want of a release, which can be made again.
+            warnings.append(f"release {digest[:12]} was left out: no copy of it can be trusted")
+    with _unpacked(current.archive, folder) as fresh:
         # The stamp last: a folder that got only a part must still count as stale.
-        files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in without)
+        files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in (MANIFEST, *without))
         _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
-    return stamp
+    return Joined(current.stamp, tuple(warnings))
+
+
+def _lacking(
+    copies: Sequence[_Copy], current: Current, key: str, releases: Releases
+) -> dict[str, Callable[[], Awaitable[bytes | None]]]:
+    """Return the digests of a state's releases that a store lacks, each with what fetches its archive."""
+    there = releases.there()
+    if current.manifest is None:
+        holders = [copy for copy in copies if copy.current == current]
+        names = sealing.unbound_names(key, (name for copy in holders for name in copy.names))
+        return {digest: partial(_agreed, holders, key, name) for digest, name in names.items() if digest not in there}
+    return {
+        digest: partial(_verified, copies, key, checksum)
+        for digest, checksum in current.manifest.items()
+        if digest not in there or releases.checksum(digest) != checksum
+    }
+
+
+async def _verified(copies: Sequence[_Copy], key: str, checksum: str) -> bytes | None:
+    """Return the archive with this SHA-256 from any copy. Raises RunError when one that may have it fails."""
+    name, reasons = sealing.sealed_name(key, checksum), []
+    for copy in (each for each in copies if name in each.names):
+        try:
+            if archive := sealing.open_release(key, checksum, await copy.read(name)):
+                return archive
+        except (agent.AskError, WireError) as error:
+            reasons.append(f"{copy.place}: {error}")
+    if reasons:
+        raise RunError("\n".join(("no server gave a release; run this again:", *reasons)))
+    return None
+
+
+async def _agreed(holders: Sequence[_Copy], key: str, name: str) -> bytes | None:
+    """Return the unbound release that most copies have under a name: nothing else tells that it is the right one."""
+    given = [sealing.open_unbound_release(key, await copy.read(name)) for copy in holders if name in copy.names]
+    return next((archive for archive in given if 2 * given.count(archive) > len(holders)), None)
 
 
 @contextmanager
@@ -247,36 +334,3 @@ def _move(files: Iterable[Path], source: Path, target: Path) -> None:
         private_folder(place.parent)
         path.chmod(0o600)
         path.replace(place)
-
-
-def _names(folder: Path) -> set[str]:
-    return {path.name for path in folder.iterdir()} if folder.is_dir() else set()
-
-
-def seal(key: str, data: bytes) -> bytes:
-    """Encrypt data so that only a recovery key opens it, and nobody can change it unnoticed (AES-256-GCM)."""
-    nonce = os.urandom(_NONCE_BYTES)
-    return nonce + AESGCM(_cipher_key(key)).encrypt(nonce, data, None)
-
-
-def unseal(key: str, data: bytes) -> bytes:
-    """Return what was sealed. Raises WrongKeyError for another key, and for data that was changed."""
-    try:
-        return AESGCM(_cipher_key(key)).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
-    except InvalidTag:
-        raise WrongKeyError("that is not this cluster's recovery key: it is mistyped, or it was replaced") from None
-
-
-def _suffix(key: str) -> str:
-    """Return how the names of sealed releases end. Copies go by names: a new key must make them all anew."""
-    return "." + sha256(f"holdfast names {plain_key(key)}".encode()).hexdigest()[:8]
-
-
-def _cipher_key(key: str) -> bytes:
-    # It is random and long enough as it is (see `Vault.recovery_key`): nothing to slow down a guess is needed.
-    return sha256(f"holdfast state {plain_key(key)}".encode()).digest()
-
-
-def plain_key(key: str) -> str:
-    """Return a recovery key without what people add or mistake when they type it (Crockford's base32)."""
-    return key.upper().translate(str.maketrans("OIL", "011", "- \t\r\n"))

@@ -30,16 +30,16 @@ def answer(request: Data) -> Data:
 
 
 def keep(files: Data, names: list[str], stamp: Data) -> Data:
-    """Write ``files`` and return which of ``names``, all that belong to this state, are ``missing``.
+    """Return which of ``names``, all that belong to this state, are ``missing`` here and in ``files``.
 
-    When none is, the ledger has its stamp from now on, and what only an older state had is removed.
+    Only when none is, ``files`` are written, for they name the others: an update that is cut off leaves the state
+    before it whole. Then the ledger has the stamp, and what only an older state had is removed.
     """
-    # Sealed as they are, whoever makes backups of this machine may read them.
-    for name, data in files.items():
-        replace(FOLDER / name, base64.b64decode(data), 0o644, 0, 0)
     there = {path.name: path for path in FOLDER.glob("*")}
-    missing = sorted(set(names) - set(there))
+    missing = sorted(set(names) - set(there) - set(files))
     if not missing:
+        for name, data in files.items():
+            replace(FOLDER / name, base64.b64decode(data), 0o644, 0, 0)
         write_ledger(read_ledger() | {"state": stamp})
         for name in set(there) - set(names):
             remove(there[name])

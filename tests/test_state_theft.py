@@ -1,0 +1,209 @@
+"""Root on one server has no recovery key, but can rename, swap and replay what it keeps. `join` gives it nothing."""
+
+import base64
+import json
+import os
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from clikit import Desk, Settled, a_shop, released
+from holdfast.model.errors import Exit
+from holdfast.runner.releases import Releases, packed
+from machine import Data
+from test_state import ELSEWHERE, KEY, another, recovery_key
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    """A cluster with two releases, and an operator who has the recovery key at hand."""
+    (tmp_path / "ann").mkdir()
+    a_shop(tmp_path / "ann")
+    desk = released(Desk(tmp_path / "ann", monkeypatch, capsys), "first", "second")
+    monkeypatch.setenv(KEY, recovery_key(desk))
+    return desk
+
+
+@pytest.fixture(params=["bound", "unbound"])
+def either(desk: Desk, request: pytest.FixtureRequest) -> Desk:
+    """That cluster as this version has sealed it, and as earlier ones did."""
+    if request.param == "unbound":
+        for machine in desk.machines.values():
+            machine.kept = unbound_state(desk)
+    return desk
+
+
+def plain_key() -> str:
+    return os.environ[KEY].replace("-", "")
+
+
+def suffix() -> str:
+    return "." + sha256(f"holdfast names {plain_key()}".encode()).hexdigest()[:8]
+
+
+def unbound(data: bytes) -> str:
+    """Seal as earlier versions did: without a name."""
+    nonce, cipher = os.urandom(12), AESGCM(sha256(f"holdfast state {plain_key()}".encode()).digest())
+    return base64.b64encode(nonce + cipher.encrypt(nonce, data, None)).decode()
+
+
+def unbound_state(desk: Desk) -> dict[str, str]:
+    folder = desk.folder / ".holdfast"
+    current = packed((name, folder / name, 0o600) for name in ("vault.json", "state.json", "release"))
+    return {"current": unbound(current)} | {name + suffix(): unbound(data) for name, data in archives(desk).items()}
+
+
+def archives(desk: Desk) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in desk.folder.glob(".holdfast/releases/*")}
+
+
+def vault(desk: Desk) -> str:
+    return (desk.folder / ".holdfast/vault.json").read_text()
+
+
+def stolen(desk: Desk, alone: bool = False) -> Settled:
+    """Return a server that claims the newest state; ``alone``: it has silenced the others."""
+    desk.machines["a"].ledger["state"] = desk.machines["a"].ledger["state"] | {"number": 1000}
+    desk.down.update("bc" if alone else "")
+    return desk.machines["a"]
+
+
+def joined(desk: Desk) -> tuple[Desk, str]:
+    bob = another(desk)
+    code, _, said = bob.holdfast("join")
+    assert code == Exit.OK, said
+    return bob, said
+
+
+def test_the_vault_is_not_delivered_as_a_release(either: Desk) -> None:
+    thief = stolen(either)
+    thief.kept = dict.fromkeys(thief.kept, thief.kept["current"])
+    bob, said = joined(either)
+    # The thief puts its ledger back, and has lost the live release.
+    thief.ledger["state"], thief.live = either.machines["b"].ledger["state"], "elsewhere"
+    delivered: list[bytes] = []
+
+    def state_of(part: Data) -> Data:
+        return {"state": "absent"} if part["kind"] == "archive" and not delivered else Settled._state(thief, part)
+
+    def unpack(request: Data) -> list[Data]:
+        delivered.append(thief.heard)
+        return Settled._unpack(thief, request)
+
+    bob.monkeypatch.setattr(thief, "_state", state_of)
+    bob.monkeypatch.setattr(thief, "_unpack", unpack)
+    assert bob.holdfast("apply", "-y")[0] == Exit.OK
+    assert delivered == [archives(either)[f"{either.line()[-1]}.tar.gz"]]
+    assert "a claims a newer state than it keeps" in said
+
+
+def test_the_vault_is_no_release_when_no_other_server_answers(either: Desk) -> None:
+    thief = stolen(either, alone=True)
+    thief.kept = dict.fromkeys(thief.kept, thief.kept["current"])
+    bob, said = joined(either)
+    assert (archives(bob), said.count("was left out")) == ({}, 2)
+
+
+@pytest.mark.parametrize("what", ["current", "a release"])
+def test_a_name_from_a_server_is_no_path(either: Desk, what: str) -> None:
+    thief = stolen(either, alone=True)
+    data = next(data for name, data in thief.kept.items() if (name == "current") == (what == "current"))
+    for up in ("../../..", str(either.folder.with_name("bob"))):
+        thief.kept |= {f"{up}/examples/shop/assets.tar.gz{end}": data for end in ("", suffix())}
+    bob, _ = joined(either)
+    assert not list(bob.folder.rglob("assets*"))
+    assert archives(bob) == archives(either)
+
+
+def test_one_release_does_not_pass_for_another(either: Desk) -> None:
+    thief = stolen(either)
+    one, other = thief.kept.keys() - {"current"}
+    thief.kept |= {one: thief.kept[other], other: thief.kept[one], f"{'e' * 64}.tar.gz{suffix()}": thief.kept[one]}
+    assert archives(joined(either)[0]) == archives(either)
+
+
+def test_a_release_does_not_pass_for_the_state(either: Desk, tmp_path: Path) -> None:
+    """A server that builds chooses what is in a release, and earlier versions sealed that for it."""
+    forged = {"vault.json": {"vault/recovery": "the thief's"}, "state.json": {"number": 1000}}
+    for name, content in forged.items():
+        (tmp_path / name).write_text(json.dumps(content))
+    stolen(either).kept["current"] = unbound(packed((name, tmp_path / name, 0o644) for name in forged))
+    bob, said = joined(either)
+    assert vault(bob) == vault(either)
+    assert "does not open the state on a" in said
+
+
+def test_an_older_state_is_not_brought_back_by_a_high_number(either: Desk) -> None:
+    before = dict(either.machines["a"].kept)
+    either.paint("newer")
+    assert either.holdfast("release", "-y")[0] == Exit.OK
+    assert not any(name.endswith(suffix()) for name in either.machines["b"].kept), "all is sealed anew"
+    stolen(either).kept = before
+    bob, _ = joined(either)
+    assert (bob.line(), archives(bob)) == (either.line(), archives(either))
+
+
+def test_an_unbound_vault_is_no_release_of_a_bound_state(desk: Desk) -> None:
+    thief, old = stolen(desk, alone=True), unbound_state(desk)
+    thief.kept = dict.fromkeys(thief.kept | old, old["current"]) | {"current": thief.kept["current"]}
+    assert archives(joined(desk)[0]) == {}
+
+
+@pytest.mark.parametrize("swapped", [False, True])
+def test_a_storage_is_trusted_no_more_than_a_server(either: Desk, swapped: bool) -> None:
+    stored = dict(either.machines["a"].kept)
+    if swapped:
+        stored = dict.fromkeys([*stored, f"../../../assets.tar.gz{suffix()}"], stored["current"])
+    bob = with_storage(either, stored)
+    assert bob.holdfast("join")[0] == Exit.OK
+    assert (vault(bob), archives(bob)) == (vault(either), {} if swapped else archives(either))
+    assert not list(bob.folder.rglob("assets*"))
+
+
+def with_storage(desk: Desk, stored: dict[str, str]) -> Desk:
+    """Return a new folder before empty servers, which reach a storage with these files."""
+    bob = another(desk)
+    bob.machines = {name: Settled(name, stored=stored) for name in "abc"}
+    file = bob.folder / "cluster.yaml"
+    file.write_text(file.read_text().replace("promises:", f"{ELSEWHERE}promises:"))
+    (bob.folder / "s3.key").write_text("a secret\n")
+    return bob
+
+
+def test_a_server_that_plays_the_last_one_does_not_get_the_storages_credentials(desk: Desk) -> None:
+    bob = with_storage(desk, {})
+    bob.down.update("bc")
+    code, _, said = bob.holdfast("join")
+    assert (code, "no answer on port 22" in said, bob.machines["a"].files) == (Exit.ERROR, True, {})
+
+
+def test_garbage_on_one_server_keeps_nobody_out(desk: Desk) -> None:
+    thief = desk.machines["a"]
+    thief.ledger["state"], thief.kept = {"number": "high", "other": 1}, dict.fromkeys(thief.kept, "x")
+    bob, _ = joined(desk)
+    assert (vault(bob), archives(bob)) == (vault(desk), archives(desk))
+
+
+def test_the_former_key_is_refused_though_it_opens_the_copy_of_a_server_that_missed_its_end(desk: Desk) -> None:
+    for machine in (desk.machines["b"], desk.machines["c"]):
+        machine.ledger["state"] = machine.ledger["state"] | {"number": 1000}
+        machine.kept["current"] = base64.b64encode(os.urandom(100)).decode()
+    code, _, said = another(desk).holdfast("join")
+    assert (code, "not this cluster's recovery key" in said) == (Exit.ERROR, True)
+
+
+def test_a_release_that_changed_in_the_folder_reaches_no_server(desk: Desk) -> None:
+    path = Releases.beside(desk.folder / "cluster.yaml").packed(desk.line()[-1])
+    whole = path.read_bytes()
+    path.write_bytes(packed([("vault.json", desk.folder / ".holdfast/vault.json", 0o600)]))
+    desk.machines["a"].kept = {}
+    code, _, said = desk.holdfast("restart", "-y")
+    assert (code, "has changed since it was stored" in said) == (Exit.ERROR, True)
+    assert "current" not in desk.machines["a"].kept
+    path.unlink()
+    assert desk.holdfast("join")[0] == Exit.OK
+    assert path.read_bytes() == whole
