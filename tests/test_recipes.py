@@ -169,7 +169,7 @@ def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
     events = [{"event": "data", "part": name, "data": base64.b64encode(data).decode()} for name, data in parts]
     text = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
     wire, releases = FakeWire("a", lambda *_: Output(0, text)), Releases(folder)
-    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {})
+    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {}, releases.pieces("app"))
     asyncio.run(build("a", wire, what, releases, lambda _: None))
     return releases
 
@@ -198,6 +198,31 @@ def test_a_server_that_builds_gets_nothing_past_the_operator(tmp_path: Path) -> 
         with pytest.raises(RunError):
             sent(tmp_path / "store", strange)
         assert not [path for path in (tmp_path / "store").rglob("*") if path.is_file()]
+
+
+def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_path: Path) -> None:
+    """A release's pieces are sent to its hosts. A digest is the SHA-256 of a text that a server may know."""
+    releases, film, inputs = Releases(tmp_path / "store"), sha256(b"film").hexdigest(), sha256(b"inputs").hexdigest()
+    with_film = archive(tmp_path, PIECES, json.dumps({"film": film}))
+    for digest, data in ((inputs, with_film), (film, archive(tmp_path, film, "film"))):
+        with releases.receiving(digest) as file:
+            file.write(data)
+    releases.pin({"wiki": inputs})
+    releases.settle()
+    (tmp_path / "next").write_text("next inputs")
+    coming = sha256(b"next inputs").hexdigest()
+    for strange in (
+        ("release", with_film),
+        ("release", archive(tmp_path, PIECES, json.dumps({"code": inputs}))),
+        (inputs, archive(tmp_path, inputs, "inputs")),
+        (coming, packed([(coming, tmp_path / "next", 0o644), ("index.php", tmp_path / "next", 0o644)])),
+    ):
+        with pytest.raises(RunError, match="nothing of it is kept"):
+            sent(releases.folder, strange)
+        assert (releases.there(), releases.packed(inputs).read_bytes()) == ({inputs, film}, with_film)
+    releases.pin({"app": inputs})
+    releases.settle()
+    assert "a" * 64 in sent(releases.folder, ("release", with_film)).there(), "its own pieces need not come again"
 
 
 def test_first_releases_of_two_applications_are_chosen_together(tmp_path: Path) -> None:

@@ -29,13 +29,14 @@ class Build:
     """What it takes to make a release.
 
     ``source``: the files of the application. ``given``: variables for the commands that nobody else may
-    see, such as the password of a registry.
+    see, such as the password of a registry. ``shared``: the pieces of its earlier releases, which need not be sent.
     """
 
     release: str
     recipe: Recipe
     source: Tree
     given: Mapping[str, str]
+    shared: frozenset[str] = frozenset()
 
 
 async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Tell) -> None:
@@ -43,8 +44,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
     own, needed = contents(what.release)
     digests = {"release": own, "dependencies": needed}
     wanted = [name for name, digest in digests.items() if digest in releases.missing(what.release)]
-    there = releases.there()
-    wishes = {"wanted": wanted, "there": sorted(there)}
+    wishes = {"wanted": wanted, "there": sorted(what.shared)}
     folders = dict(zip(("own", "needed"), places(what.recipe.home, what.release), strict=True))
     given = "".join(f"{name}={systemd_value(text)}\n" for name, text in what.given.items())
     request = asdict(what.recipe) | folders | wishes | {"given": given}
@@ -60,7 +60,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
                 if event["event"] == "data":
                     part: str = event["part"]
                     if part not in files:
-                        if part not in wanted and (part in there or not PIECE.fullmatch(part)):
+                        if part not in wanted and (part in digests.values() or not _may_be_piece(part, releases)):
                             raise RunError(f"{host} sent {part!r}, which nobody asked for: {DISTRUST}")
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
@@ -71,8 +71,15 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
         for part, file in files.items():
             file.flush()
             path = Path(file.name)
-            if not is_piece(part, path) if part not in digests else pieces_of(path) and part == "dependencies":
+            # Whatever a release names is sent to its hosts, this one among them: so nothing of another application.
+            allowed = what.shared | files.keys() if part == "release" else frozenset()
+            if not (pieces_of(path) <= allowed if part in digests else is_piece(part, path)):
                 raise RunError(f"{host} sent {part} with a content that it cannot have: {DISTRUST}")
+
+
+def _may_be_piece(name: str, releases: Releases) -> bool:
+    """Return whether a name is that of a piece, which would take the place of no release in the store."""
+    return bool(PIECE.fullmatch(name)) and (name not in releases.there() or is_piece(name, releases.packed(name)))
 
 
 async def _send_pieces(host: str, wire: Wire, place: str, source: Tree, tell: Tell) -> Split:

@@ -77,8 +77,9 @@ class Cluster:
             own = [host for host in self.design.spec.layers[layer].hosts if host in fleet.wires]
             # The same one each time: it has what it made before.
             host = max(own or fleet.wires)
-            what = Build(release, recipe, source, self.vault.given_to(layer, recipe.secrets))
-            await builds.build(host, fleet.wires[host], what, Releases.beside(self.file), self.tell)
+            releases = Releases.beside(self.file)
+            what = Build(release, recipe, source, self.vault.given_to(layer, recipe.secrets), releases.pieces(layer))
+            await builds.build(host, fleet.wires[host], what, releases, self.tell)
 
     async def status(self, thorough: bool = False) -> Status:
         """Return the state of the cluster now, with the causes of what is wrong; ``thorough``: see `explained`."""

@@ -131,6 +131,12 @@ class Releases:
         known = _read(release_file(self.folder, layer))
         return () if known.get(TRIED) else _line(known)
 
+    def pieces(self, layer: str) -> frozenset[str]:
+        """Return the pieces in the store that belong to the releases of a layer."""
+        there = self.there()
+        own = {contents(release)[0] for release in self.line(layer)} & there
+        return frozenset(piece for digest in own for piece in pieces_of(self._path(digest))) & there
+
     def pin(self, chosen: Mapping[str, str]) -> None:
         """Choose a release for each of some layers: from now on the design has them.
 
@@ -205,12 +211,15 @@ def pieces_of(packed: Path) -> frozenset[str]:
 
 
 def is_piece(name: str, packed: Path) -> bool:
-    """Return whether an archive holds the large file that it is called after."""
+    """Return whether an archive holds the large file that it is called after, and nothing else."""
     with tarfile.open(packed) as tar:
-        file, whole = next((tar.extractfile(each) for each in tar if each.isfile()), None), sha256()
+        members, whole = [each for each in tar if not each.isdir()], sha256()
+        if [(PurePath(each.name), each.isfile()) for each in members] != [(PurePath(name), True)]:
+            return False
+        file = tar.extractfile(members[0])
         while file and (block := file.read(_BLOCK_BYTES)):
             whole.update(block)
-    return file is not None and whole.hexdigest() == name.removesuffix("x")
+    return piece_name(whole.hexdigest(), members[0].mode) == name
 
 
 def split(tree: Tree, folder: Path) -> Split:
