@@ -10,8 +10,12 @@ import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from clikit import Desk, Settled, a_shop, released
+from holdfast.cli import common
+from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.runner.releases import Releases, packed
+from holdfast.wire.base import Address, Wire, WireError
+from holdfast.wire.ssh import KnownKeys
 from machine import Data
 from test_state import ELSEWHERE, KEY, another, recovery_key
 
@@ -179,6 +183,30 @@ def test_a_server_that_plays_the_last_one_does_not_get_the_storages_credentials(
     bob.down.update("bc")
     code, _, said = bob.holdfast("join")
     assert (code, "no answer on port 22" in said, bob.machines["a"].files) == (Exit.ERROR, True, {})
+
+
+def test_pinned_host_keys_keep_a_new_folder_from_whoever_poses_as_the_servers(desk: Desk) -> None:
+    bob, shown = with_storage(desk, dict(desk.machines["a"].kept)), "ssh-ed25519 stranger"
+    pinned = {host.address: "ssh-ed25519 server" for host in load(bob.folder / "cluster.yaml").hosts}
+
+    async def connect(where: Address) -> Wire:
+        if not KnownKeys(where.known_keys).accepts(where.address, shown):
+            raise WireError("another host key")
+        return bob.machines[where.host].wire()
+
+    bob.monkeypatch.setattr(common, "connect", connect)
+    some = dict(list(pinned.items())[1:])
+    for given, why in (
+        ("[1]", "not the content"),
+        (json.dumps(some), "no key for a"),
+        (json.dumps(pinned), "another"),
+    ):
+        bob.monkeypatch.setenv("HOLDFAST_HOST_KEYS", given)
+        code, _, said = bob.holdfast("join")
+        assert (code != Exit.OK, why in said, bob.machines["a"].files) == (True, True, {})
+    shown = "ssh-ed25519 server"
+    assert bob.holdfast("join")[0] == Exit.OK
+    assert json.loads((bob.folder / ".holdfast/known_hosts.json").read_text()) == pinned
 
 
 def test_garbage_on_one_server_keeps_nobody_out(desk: Desk) -> None:

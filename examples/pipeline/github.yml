@@ -44,6 +44,7 @@ jobs:
       - run: ./pipeline plan
         env:
           HOLDFAST_RECOVERY_KEY: ${{ secrets.HOLDFAST_RECOVERY_KEY }}
+          HOLDFAST_HOST_KEYS: ${{ vars.HOLDFAST_HOST_KEYS }}
           HOLDFAST_SSH_KEY: ${{ secrets.HOLDFAST_SSH_KEY }}
           HOLDFAST_SECRET_FILES: ${{ secrets.HOLDFAST_SECRET_FILES }}
       - run: cat pipeline-reports/plan.md >>"$GITHUB_STEP_SUMMARY"
@@ -66,5 +67,6 @@ jobs:
       - run: ./pipeline apply
         env:
           HOLDFAST_RECOVERY_KEY: ${{ secrets.HOLDFAST_RECOVERY_KEY }}
+          HOLDFAST_HOST_KEYS: ${{ vars.HOLDFAST_HOST_KEYS }}
           HOLDFAST_SSH_KEY: ${{ secrets.HOLDFAST_SSH_KEY }}
           HOLDFAST_SECRET_FILES: ${{ secrets.HOLDFAST_SECRET_FILES }}

@@ -65,11 +65,11 @@ def production(clone: Path) -> Iterator[LabCluster]:
 def test_only_the_plan_that_was_shown_is_applied(clone: Path, production: LabCluster) -> None:
     recovery_key = run(production.folder, "holdfast", "state", "key").strip()
     ssh_key = (production.folder / ".holdfast/ssh/id_ed25519").read_text()
+    host_keys = (production.folder / ".holdfast/known_hosts.json").read_text()
+    given = {"HOLDFAST_RECOVERY_KEY": recovery_key, "HOLDFAST_SSH_KEY": ssh_key, "HOLDFAST_HOST_KEYS": host_keys}
 
     def job(step: str, expect: int = 0) -> str:
-        said = run(
-            clone, "./pipeline", step, expect=expect, HOLDFAST_RECOVERY_KEY=recovery_key, HOLDFAST_SSH_KEY=ssh_key
-        )
+        said = run(clone, "./pipeline", step, expect=expect, **given)
         production.refuse_secrets(said, step)
         return said
 

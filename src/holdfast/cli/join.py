@@ -1,6 +1,7 @@
 """The verb by which another computer takes up work on a cluster."""
 
 import asyncio
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -10,10 +11,15 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, open_design
 from holdfast.cli.terminal import say
+from holdfast.model.errors import UsageError
+from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE, WrongKeyError, take
 from holdfast.runner.vault import Vault
+from holdfast.wire.ssh import KnownKeys
+
+HOST_KEYS_VARIABLE = "HOLDFAST_HOST_KEYS"
 
 
 def join(
@@ -27,8 +33,12 @@ def join(
     Run it on a new computer, in a CI job, and after a colleague has changed the cluster. It needs SSH access and the
     recovery key, which it takes from HOLDFAST_RECOVERY_KEY or from this folder, or else asks for. If all servers are
     new, they fetch the state from the storage of the backups.
+
+    A new folder accepts any SSH host key, unless HOLDFAST_HOST_KEYS has the content of an operator's
+    .holdfast/known_hosts.json.
     """
     cluster = cluster_of(file, open_design(file))
+    _pin_host_keys(file, cluster.design.spec)
     problem = "the recovery key is missing"
     for key in _keys(cluster.vault):
         try:
@@ -36,11 +46,30 @@ def join(
         except WrongKeyError as error:
             problem = str(error)
         else:
+            # The state has brought its own, which know no server that is new in the cluster file.
+            _pin_host_keys(file, cluster.design.spec)
             for warning in found.warnings:
                 say(warning)
             say(f"this folder knows the cluster as {found.stamp.by} left it at {found.stamp.at}. Next: holdfast plan")
             return
     raise WrongKeyError(f"{problem}\nset {KEY_VARIABLE} to what holdfast state key prints for the last operator")
+
+
+def _pin_host_keys(file: Path, spec: Spec) -> None:
+    """Accept only the SSH host keys in the environment, if it has any. Raises UsageError when a host has none."""
+    if not (given := os.environ.get(HOST_KEYS_VARIABLE)):
+        return
+    try:
+        keys = dict(json.loads(given))
+    except (ValueError, TypeError):
+        raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
+    for where in (address_of(file, spec, host.name) for host in spec.hosts):
+        if where.address not in keys:
+            raise UsageError(
+                f"{HOST_KEYS_VARIABLE} has no key for {where.host} ({where.address}): run holdfast plan on your own "
+                "computer, and set it to your .holdfast/known_hosts.json again"
+            )
+        KnownKeys(where.known_keys).learn(where.address, keys[where.address])
 
 
 def _keys(vault: Vault) -> Iterator[str]:
