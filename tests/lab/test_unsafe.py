@@ -1,17 +1,22 @@
 """Clusters that are unsafe on purpose: a drill that finds nothing wrong with them would be worth nothing.
 
-Each is the shared cluster with one safety taken out of its files. On the cluster as it is, the same rules are kept by
-the same drills: that is what `holdfast prove --full` shows.
+Each has one safety taken out: the shared cluster, or one of its own where the data may not recover. On a cluster as
+it is, the same rules are kept by the same drills: that is what `holdfast prove --full` shows.
 """
 
 import json
+import shutil
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from lab.cluster import LabCluster
+from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster
 from lab.figures import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -20,11 +25,41 @@ UNSAFE = 4
 ROUTER = "/etc/haproxy/haproxy.cfg"
 CACHE = "/etc/valkey/holdfast.conf"
 Record = dict[str, Any]
+# The application makes routers lead to the database.
+ALONE = """\
+name: unsafe
+hosts: {{a: 10.86.8.11, b: 10.86.8.12, c: 10.86.8.13}}
+layers:
+  app: {{source: well, command: python3 well.py}}
+  database: {{engine: {engine}}}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Unflushed:
+    """An engine's ``client``, which reads statements, and those by which a member flushes no commit any more."""
+
+    client: tuple[str, ...]
+    statements: str
+
+
+UNFLUSHED = {
+    "postgres": Unflushed(
+        ("runuser", "-u", "postgres", "--", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", "app"),
+        "ALTER SYSTEM SET fsync = off; SELECT pg_reload_conf();",
+    ),
+    # InnoDB would still flush each second, and the member that did so last has nearly all. Without backups there is
+    # no binlog that could be flushed.
+    "galera": Unflushed(
+        ("mariadb", "--batch", "--skip-column-names"),
+        "SET GLOBAL innodb_flush_log_at_timeout = 2700, GLOBAL innodb_flush_log_at_trx_commit = 0;",
+    ),
+}
 
 
 def drill(cluster: LabCluster, name: str, expect: int) -> Record:
     """Run a drill and return its record."""
-    done = cluster.holdfast("drill", "run", name, "--seed", "7", "-o", "json", expect=expect, timeout_s=400)
+    done = cluster.holdfast("drill", "run", name, "--seed", "7", "-o", "json", expect=expect, timeout_s=600)
     record: Record = json.loads(done.stdout)
     return record
 
@@ -104,3 +139,34 @@ def test_a_cluster_that_replicates_without_waiting_is_caught(cluster: LabCluster
         cluster.edit("durability: performance", "durability: availability")
         cluster.ready()
         cluster.holdfast("apply", "-y")
+
+
+@pytest.mark.parametrize("engine", UNFLUSHED)
+def test_commits_that_are_not_flushed_are_lost_with_all_servers(
+    tmp_path: Path, measured: Measured, engine: str
+) -> None:
+    """Flushing ends when the drill's clients have begun, some seconds before its cut.
+
+    Any earlier, the cut would take their tables too, and a checker that can read nothing back judges nothing. In
+    those seconds no checkpoint is due, so the databases only lose the end of their logs, and start again.
+    """
+    unsafe, written = UNFLUSHED[engine], "SELECT 1 FROM holdfast_drill.ledger LIMIT 1;"
+    shutil.copytree(ROOT / "tests/data/well", tmp_path / "well", ignore=IGNORED)
+    with lab_cluster(tmp_path, ALONE.format(engine=engine)) as cluster, ThreadPoolExecutor() as threads:
+
+        def stop_flushing(host: str) -> None:
+            cluster.inside(host, *unsafe.client, stdin=unsafe.statements)
+            # The kernel writes a file back 30 s after it became dirty: they count from now.
+            cluster.inside(host, "sync", "--file-system", "/var/lib")
+
+        cluster.holdfast("apply", "-y", timeout_s=400)
+        hosts, played = cluster.hosts, threads.submit(drill, cluster, "cold-start", UNSAFE)
+        while not played.done() and not cluster.inside("a", *unsafe.client, stdin=written, check=False):
+            time.sleep(0.2)
+        list(threads.map(stop_flushing, hosts))
+        record = played.result()
+    (path,) = [each for each in record["paths"] if each["name"] == "sql write"]
+    assert record["verdict"] == "broken"
+    assert "sql: lost" in broken_rules(record), (record["reason"], record["checks"])
+    assert 0 < path["lost"] <= path["acknowledged"]
+    measured(f"{engine} without a flush at commit", broken_rules(record)["sql: lost"])
