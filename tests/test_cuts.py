@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.runner.state import seal
+from holdfast.runner.sealing import seal
 from lab.cuts import COMMANDS, cases
 from lab.disks import EMPTY, NEEDED, Disk, torn_files
 from lab.tills import Receipt, Rewind, wrong_orders
 
 KEY, SOURCE = "ABCD", {"till.py": "1", "page": "2"}
-SEALED = seal(KEY, b"state")
+SEALED = seal(KEY, "current", b"state")
 WHOLE = Disk(
     ledger={"/etc/a": "old"},
     digests={"/etc/a": "old"} | dict.fromkeys(NEEDED, "some"),
