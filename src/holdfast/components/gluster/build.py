@@ -17,11 +17,14 @@ from holdfast.model.terms import SharedFolderTerms
 PORT, COPY_PORT = 24007, 24010
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
-UPKEEP = "holdfast-files-upkeep"
+UPKEEP, SCRUB = "holdfast-files-upkeep", "holdfast-files-scrub.service"
 UNITS = "/etc/systemd/system"
 FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
-MODULES = ("__init__", "__main__", "daemon", "facts", "healing", "identity", "relay", "status", "volume")
+MODULES = (
+    *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
+    *("comparison", "scrubbing", "daemon", "status", "__main__"),
+)
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
 COPIES = "/var/lib/files"
@@ -38,11 +41,13 @@ OPTIONS = {
     "server.ssl": "on",
     # Two of three must have a change, or nobody takes it.
     "cluster.quorum-type": "auto",
+    # A power cut of all servers can stop a rename half way: else that name would give errors until somebody chose.
+    "cluster.favorite-child-policy": "majority",
     # What one round of healing has left waits for the next; by default for ten minutes.
     "cluster.heal-timeout": "10",
     # So long all wait for a server that says nothing; the default is 42 s.
     "network.ping-timeout": "3",
-    # Who closes a file knows that it is on the other servers. Programs for uploads ask for no more.
+    # Who closes a file knows that it is on the disks of all servers. Programs for uploads ask for no more.
     "performance.flush-behind": "off",
     # What a dead host had locked is free after 6 s; by default others wait for it for 40 s.
     "server.keepalive-time": "3",
@@ -122,6 +127,8 @@ def _server() -> Iterator[Part]:
     yield File(f"{UNITS}/{SERVER}.d/holdfast.conf", drop_in, unit=SERVER, effect=Effect.RESTART)
     for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
+    scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
+    yield File(f"{UNITS}/{SCRUB}", scrub)
     yield Unit(SERVER)
     timer = f"{UPKEEP}.timer"
     yield File(f"{UNITS}/{UPKEEP}.service", render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER))

@@ -1,12 +1,18 @@
 """What the answers of its probes mean."""
 
 import json
+from typing import Any
 
 from holdfast.model.watch import Output, Reading, State
 
 # So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
 MAJORITY = 2
 PAUSED = "no copy gets the files that it missed until a change of hosts is finished: run holdfast apply"
+# So long the folder is not called healthy after an unclean stop; a longer scrub must not hold up repairs.
+SCRUB_WAIT_S = 180
+SCRUB_OVERDUE_S = 2 * 24 * 3600
+COMPARING = "the copies are being compared after an unclean stop"
+SCRUB_UNIT = "holdfast-files-scrub"
 
 
 def read_folder(output: Output, own: str) -> Reading:
@@ -19,6 +25,9 @@ def read_folder(output: Output, own: str) -> Reading:
     copies, waiting = answer["copies"], answer["waiting"]
     near, far = ([name for name, reached in copies.items() if reached is wanted] for wanted in (True, False))
     facts = {"copies": str(len(near)), "waiting": str(waiting)}
+    due, last = (answer.get("scrub", {}).get(each, {}) for each in ("due", "last"))
+    if last:
+        facts |= {"scrubbed": f"{last['age_s'] / 3600:.0f} h ago", "healed": str(last["healed"])}
     if len(near) < min(MAJORITY, len(copies)):
         why = "fewer than two copies are in reach: no file can be read or written until one more is back"
         return Reading(State.DOWN, reason=why, facts=facts)
@@ -28,5 +37,29 @@ def read_folder(output: Output, own: str) -> Reading:
     if waiting and not far:
         why = paused or f"{waiting} files are being copied to a server that was away"
         return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
-    missing = f"the copy on {far[0]} is out of reach: without one more, nobody can read or write files" if far else ""
-    return Reading(State.OK, facts=facts, warning=missing or paused)
+    if far:
+        missing = f"the copy on {far[0]} is out of reach: without one more, nobody can read or write files"
+        return Reading(State.OK, facts=facts, warning=missing)
+    if last.get("differing"):
+        why = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
+        remedy = f"delete or restore them, then: holdfast exec {own} -- systemctl start {SCRUB_UNIT}"
+        return Reading(State.DEGRADED, reason=why, facts=facts, remedy=remedy)
+    if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
+        return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
+    return Reading(State.OK, facts=facts, warning=paused or _durability_warning(answer) or _scrub_warning(due, last))
+
+
+def _durability_warning(answer: dict[str, Any]) -> str:
+    if answer.get("file_system", "ext4") != "ext4":
+        return "its copy is not on ext4: a power cut of all servers can lose the uploads of the last 35 s"
+    return "" if answer.get("synchronous", True) else "its copy is not written synchronously: run holdfast apply"
+
+
+def _scrub_warning(due: dict[str, Any], last: dict[str, Any]) -> str:
+    if due.get("cause") == "unclean stop":
+        return COMPARING
+    if due.get("for_s", 0) > SCRUB_OVERDUE_S:
+        return f"the weekly scrub of the copies is overdue: see journalctl -u {SCRUB_UNIT}"
+    if last.get("healed") and last["cause"] == "routine":
+        return f"the last scrub healed {last['healed']} files that differed without a crash: check the disks"
+    return ""

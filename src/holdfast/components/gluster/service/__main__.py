@@ -8,7 +8,8 @@ gluster-tool copy [--is-made]       have a place for this server's copy; an empt
 gluster-tool expel HOST             take the copy of a host out of the volume
 gluster-tool reindex                after a copy was added: have the healer look at all files that another copy lacks
 gluster-tool reindex --due          before a copy is added: note that this must follow
-gluster-tool upkeep UNIT            after a crash: serve the copy again, and finish a reindex
+gluster-tool upkeep UNIT            after a crash: serve the copy again, finish a reindex; start a scrub that is due
+gluster-tool scrub                  compare all copies byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
@@ -18,12 +19,15 @@ gluster-tool status                 how the folder is here, as JSON
 import json
 import sys
 
-from .daemon import prepare, reload, revive, stop
-from .facts import Failed
+from holdfast.host import files
+from holdfast.host.errors import Failed
+
+from . import scrubbing
+from .daemon import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
 from .status import status
-from .volume import copy_is_made, expel, make_copy, make_folder, make_volume, mount, volume_is_made
+from .volume import copy_is_made, expel, has_place, make_copy, make_folder, make_volume, mount, volume_is_made
 
 
 def main(*words: str) -> None:
@@ -36,7 +40,7 @@ def main(*words: str) -> None:
                 reload(int(pid))
             case ("stop", *running):
                 if running:
-                    stop()
+                    stop_cleanly()
             case ("volume",):
                 make_volume()
             case ("volume", "--is-made"):
@@ -50,11 +54,15 @@ def main(*words: str) -> None:
             case ("reindex",):
                 reindex()
             case ("reindex", "--due"):
-                REINDEX_DUE.touch()
+                files.replace(REINDEX_DUE, "")
             case ("upkeep", unit):
                 revive(unit)
                 if REINDEX_DUE.exists():
                     reindex()
+                if has_place() and scrubbing.is_due():
+                    scrubbing.request(scrubbing.ROUTINE)
+            case ("scrub",):
+                scrubbing.scrub()
             case ("relay", port):
                 relay(int(port))
             case ("mount", unit):

@@ -7,13 +7,20 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from .facts import STATE, Failed, copy_notes, facts, wait
+from holdfast.host import files
+from holdfast.host.errors import Failed
+
+from . import scrubbing
+from .durability import make_synchronous
+from .facts import STATE, copy_notes, facts, wait
 from .identity import identify
 from .volume import has_place, is_started
 
 END_S = 30.0
 # So long after its own start the daemon has started the other process.
 START_S = 10.0
+# There from a clean stop until the next start.
+STOPPED = STATE / "stopped"
 
 
 def prepare() -> None:
@@ -21,12 +28,18 @@ def prepare() -> None:
 
     It deletes its note of a copy before it takes the copy off its list, and never starts after a crash in between.
     """
+    # It flushes only some of its notes.
+    make_synchronous(STATE)
     identify()
     known = facts()
+    if is_started() and not STOPPED.exists():
+        scrubbing.request(scrubbing.UNCLEAN)
+    files.remove(STOPPED)
     if len(known.servers) > 1 and not all(note.exists() for note in copy_notes()):
         # The daemon would not know the port of a process that is older than the volume.
         stop()
-        aside = (STATE / "vols" / known.volume).rename(STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}")
+        aside = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
+        files.move(STATE / "vols" / known.volume, aside)
         print(f"a crash has torn the notes about the volume: they are in {aside}, and the other servers send theirs")
 
 
@@ -61,6 +74,12 @@ def is_unserved(unit: str) -> bool:
         return not subprocess.run(argv, stdout=subprocess.DEVNULL, check=False).returncode
 
     return not holds("pidof", "glusterfsd") and is_started() and has_place() and holds("systemctl", "is-active", unit)
+
+
+def stop_cleanly() -> None:
+    """Serve no more files, and note that no scrub is needed for it. Raises Failed."""
+    stop()
+    files.replace(STOPPED, "")
 
 
 def stop() -> None:

@@ -7,15 +7,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.host.errors import Failed
+
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
+# At the top of a copy, names that begin so are the engine's own.
+INTERNAL = ".glusterfs"
 # A change needs all servers. It fails beside another change, until a dead server is known to be dead, and until the
 # others have dialled a new one.
 PASSING = ("Another transaction", "Locking failed", "not connected")
-
-
-class Failed(Exception):
-    """Something that did not work; the message says what and why."""
 
 
 @dataclass(frozen=True)

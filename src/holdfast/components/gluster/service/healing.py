@@ -7,6 +7,8 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
+from holdfast.host import files
+
 from .facts import STATE, copy_notes, facts, gluster, settings, volume_info
 
 OPTION = "cluster.self-heal-daemon"
@@ -45,7 +47,8 @@ def noted(copy: Path) -> int:
 def reindex() -> None:
     """Bring the index of this server's copy up to date, after the volume has got a new copy."""
     index_marked(Path(facts().copy), current_marks())
-    REINDEX_DUE.unlink(missing_ok=True)
+    files.flush(Path(facts().copy))
+    files.remove(REINDEX_DUE)
 
 
 def index_marked(copy: Path, marks: Collection[str]) -> None:
@@ -67,7 +70,12 @@ def index_marked(copy: Path, marks: Collection[str]) -> None:
 
 def current_marks() -> set[str]:
     """Return the names of the attributes that mark a file for the copies that the volume has now."""
-    return {f"trusted.afr.{settings(note)['brick-id']}" for note in copy_notes()}
+    return {mark_of(settings(note)["brick-id"]) for note in copy_notes()}
+
+
+def mark_of(copy: str) -> str:
+    """Return the name of the attribute that marks a file as one that a copy lacks, by the engine's name of that."""
+    return f"trusted.afr.{copy}"
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:

@@ -3,9 +3,10 @@
 A new machine in the place of a dead one has the number of that, and gets the volume from the others by itself.
 """
 
-from pathlib import Path
+from holdfast.host import files
+from holdfast.host.errors import Failed
 
-from .facts import STATE, Failed, facts
+from .facts import STATE, facts
 
 # That of version 11, the first one here.
 VERSION = 110000
@@ -19,20 +20,12 @@ def identify() -> None:
         # The package starts it once, and then it takes any number.
         if any((STATE / "vols").glob("*/info")):
             raise Failed(f"{STATE} belongs to another cluster: it has volumes, and another number than {number}")
-        put(info, f"UUID={number}\noperating-version={VERSION}\n")
+        files.replace(info, f"UUID={number}\noperating-version={VERSION}\n")
     for host, other in known.servers.items():
         peer = STATE / "peers" / other
         if host != known.own and (not peer.exists() or not peer.stat().st_size):
             # 3: it belongs to us.
-            put(peer, f"uuid={other}\nstate=3\nhostname1={host}\n")
+            files.replace(peer, f"uuid={other}\nstate=3\nhostname1={host}\n")
     for peer in (STATE / "peers").glob("*"):
         if peer.name not in known.servers.values():
-            peer.unlink()
-
-
-def put(path: Path, text: str) -> None:
-    """Write a file that is there whole or not at all."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_name(f"{path.name}.new")
-    fresh.write_text(text)
-    fresh.replace(path)
+            files.remove(peer)

@@ -7,7 +7,9 @@ Given a list of servers, it takes the next one whenever a connection ends, and s
 import os
 import socket
 
-from .facts import Failed, facts
+from holdfast.host.errors import Failed
+
+from .facts import facts
 
 CONNECT_S = 1.0
 TLS = "cert=/etc/ssl/glusterfs.pem,key=/etc/ssl/glusterfs.key,cafile=/etc/ssl/glusterfs.ca"

@@ -7,14 +7,18 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from . import healing
-from .facts import Failed, copy_notes, facts, gluster, volume_info, wait
+from holdfast.host import files
+from holdfast.host.errors import Failed
+
+from . import durability, healing
+from .facts import copy_notes, facts, gluster, volume_info, wait
 
 # By this attribute the engine knows the place of a copy. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
 MARK = "trusted.glusterfs.volume-id"
 STARTED = "1"
 COPY_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
+CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
 TRY_S, LIMIT_S = 15.0, 150.0
 # Longer than a dead server holds the folder up.
@@ -91,8 +95,8 @@ def has_place() -> bool:
 
 
 def copy_is_made() -> bool:
-    """Tell whether this server has a place for its copy, and the engine fills it."""
-    return has_place() and not healing.is_paused()
+    """Tell whether this server has a place for its copy that is written synchronously, and the engine fills it."""
+    return has_place() and not durability.needs_attribute(Path(facts().copy)) and not healing.is_paused()
 
 
 def make_copy() -> None:
@@ -101,6 +105,7 @@ def make_copy() -> None:
     if not has_place():
         add_copy()
         print("this server gets all shared files from the others")
+    durability.make_synchronous(Path(facts().copy))
     if not copy_is_made():
         settle()
         healing.resume()
@@ -120,7 +125,8 @@ def add_copy() -> None:
     expel(known.own)
     if copy.exists() and any(copy.iterdir()):
         # From an earlier time in the cluster: it would bring back files that were deleted since.
-        aside = copy.rename(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
+        aside = Path(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
+        files.move(copy, aside)
         print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
     healing.pause()
     gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
@@ -166,6 +172,18 @@ def expel(host: str) -> None:
         if host in keepers():
             raise
         wait(lambda: reaches(staying), f"{error} That server is not back")
+
+
+def reached() -> dict[str, bool]:
+    """Return for each host with a copy whether the client reaches it; it reaches none if it does not say."""
+    known = facts()
+    try:
+        return {
+            (each / "options/remote-host").read_text().strip(): bool(CONNECTED.search((each / "private").read_text()))
+            for each in sorted(Path(known.mounted, ".meta/graphs/active").glob(f"{known.volume}-client-*"))
+        }
+    except OSError:
+        return {}
 
 
 def is_mounted() -> bool:

@@ -1,0 +1,168 @@
+"""Comparing the copies byte for byte while they are in use, and having the engine heal those that differ.
+
+The engine notices only what a client has seen fail. It does not notice what a disk has lost or changed.
+"""
+
+import errno
+import hashlib
+import os
+import stat
+import time
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+
+from .facts import INTERNAL
+from .healing import is_marked, mark_of
+
+# Reading this attribute has the engine heal a file at once.
+HEAL = "glusterfs.heal-sbrain"
+# The counters of a mark: one change of the contents is missing, none of owner or mode, none of a directory.
+LACKS_CONTENTS = bytes.fromhex("000000010000000000000000")
+# Longer than the kernel remembers what it was told of a file.
+PAUSE_S = 1.5
+# How often a file is healed in vain, and how often it may have changed again, before it is given up.
+ATTEMPTS, CHANGES = 3, 5
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """What one copy has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error."""
+
+    kind: str
+    size_bytes: int = 0
+    content: str = ""
+
+
+MISSING, PRESENT, DIRECTORY = Version("missing"), Version("present"), Version("directory")
+# By the engine's name of each copy.
+Versions = Mapping[str, Version]
+
+
+@dataclass(frozen=True, slots=True)
+class Mounts:
+    """Each copy by itself, by the engine's name for it, and all of them through a client that heals.
+
+    None of these mounts may follow links: an application makes them.
+    """
+
+    copies: Mapping[str, Path]
+    volume: Path
+
+
+def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
+    """Compare everything and heal what differs; return the paths that were healed, and those that still differ.
+
+    A file that is being written differs too. So only one that differs in the same way twice is healed. Raises OSError
+    when a copy goes out of reach.
+    """
+    attempts, changes, failed = Counter[Path](), Counter[Path](), list[Path]()
+    found = differences(mounts, children(mounts, Path()))
+    while found:
+        time.sleep(PAUSE_S)
+        before, found = found, differences(mounts, found)
+        for path, versions in list(found.items()):
+            if versions != before.get(path):
+                changes[path] += 1
+            elif attempts[path] < ATTEMPTS:
+                heal(mounts, path, outvoted(versions) if attempts[path] else ())
+                attempts[path] += 1
+            else:
+                failed.append(path)
+                del found[path]
+            if changes[path] > CHANGES:
+                del found[path]
+    return sorted(map(str, attempts.keys() - set(failed))), sorted(map(str, failed))
+
+
+def outvoted(versions: Versions) -> list[str]:
+    """Return the copies of a file whose contents differ from those of a majority.
+
+    None where sizes differ: a power cut can only shorten a file, so the engine takes the longest.
+    """
+    ((common, votes),) = Counter(versions.values()).most_common(1)
+    sizes = {each.size_bytes for each in versions.values()}
+    if common.kind != "file" or 2 * votes <= len(versions) or len(sizes) > 1:
+        return []
+    return [copy for copy, version in versions.items() if version != common]
+
+
+def heal(mounts: Mounts, path: Path, wrong: Iterable[str]) -> None:
+    """Have the engine heal a file, after telling it which copies are wrong unless it has marked some itself."""
+    marks, wrong = set(map(mark_of, mounts.copies)), set(wrong)
+    # It answers with an error also when it has healed; the next comparison tells.
+    with suppress(OSError):
+        if wrong and not any(is_marked(top / path, marks) for top in mounts.copies.values()):
+            for right in mounts.copies.keys() - wrong:
+                for copy in wrong:
+                    os.setxattr(mounts.copies[right] / path, mark_of(copy), LACKS_CONTENTS, follow_symlinks=False)
+        os.getxattr(mounts.volume / path, HEAL, follow_symlinks=False)
+
+
+def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
+    """Return what differs among these paths and below them."""
+    found, left = dict[Path, Versions](), list(paths)
+    listed = lru_cache(maxsize=64)(_names)
+    while left:
+        path = left.pop()
+        there = {copy: path.name in listed(top / path.parent) for copy, top in mounts.copies.items()}
+        if all(there.values()):
+            versions = _versions(mounts, path)
+        else:
+            versions = {copy: PRESENT if has else MISSING for copy, has in there.items()}
+        distinct = set(versions.values())
+        if distinct == {DIRECTORY}:
+            left += children(mounts, path)
+        elif len(distinct) > 1 or distinct.pop().kind == "unreadable":
+            found[path] = versions
+    return found
+
+
+def children(mounts: Mounts, folder: Path) -> list[Path]:
+    """Return what any copy has in a directory, but for the engine's own."""
+    names = {name for top in mounts.copies.values() for name in _names(top / folder)}
+    return [folder / name for name in sorted(names) if folder.parts or not name.startswith(INTERNAL)]
+
+
+def _names(folder: Path) -> frozenset[str]:
+    try:
+        return frozenset(each.name for each in folder.iterdir())
+    except OSError as error:
+        if _is_gone(error):
+            return frozenset()
+        raise
+
+
+def _versions(mounts: Mounts, path: Path) -> Versions:
+    # All copies first: a file whose creation was cut off has no id yet, and must get the same one on each.
+    whole = _version(mounts.volume / path, read=False)
+    if whole.kind in ("missing", "unreadable"):
+        return dict.fromkeys(mounts.copies, whole)
+    return {copy: _version(top / path) for copy, top in mounts.copies.items()}
+
+
+def _version(path: Path, read: bool = True) -> Version:
+    size_bytes = 0
+    try:
+        found = path.lstat()
+        size_bytes = found.st_size
+        if stat.S_ISDIR(found.st_mode):
+            return DIRECTORY
+        if stat.S_ISLNK(found.st_mode):
+            return Version("link", content=str(path.readlink()))
+        if not stat.S_ISREG(found.st_mode) or not read:
+            return PRESENT
+        with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
+            return Version("file", size_bytes, hashlib.file_digest(file, "sha256").hexdigest())
+    except OSError as error:
+        if error.errno == errno.ENOTCONN:
+            raise
+        return MISSING if _is_gone(error) else Version("unreadable", size_bytes, os.strerror(error.errno or 0))
+
+
+def _is_gone(error: OSError) -> bool:
+    """Tell whether an application has deleted, moved or replaced what was asked for."""
+    return error.errno in (errno.ENOENT, errno.ESTALE, errno.ENOTDIR, errno.ELOOP)

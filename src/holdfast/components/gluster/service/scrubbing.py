@@ -1,0 +1,138 @@
+"""When the copies are compared (a scrub), and what came of it."""
+
+import errno
+import json
+import re
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from holdfast.host import files
+from holdfast.host.errors import Failed
+
+from . import comparison
+from .facts import STATE, facts, wait
+from .healing import is_paused
+from .volume import keepers, reached
+
+UNIT = "holdfast-files-scrub.service"
+# There from when a scrub is due until one has ended; it says why.
+DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
+UNCLEAN, ROUTINE = "unclean stop", "routine"
+EVERY_S, RETRY_S = 7 * 24 * 3600, 3600
+NAMED = 20
+TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
+# It heals what it is asked to, and nothing on the side: that would go unreported.
+HEALER = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
+MOUNT_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ."""
+
+    ended_at: float
+    cause: str
+    healed: int
+    differing: int
+    example: str
+
+
+def last_report() -> Report | None:
+    """Return what the last scrub of this server found; None before its first."""
+    return Report(**json.loads(REPORT.read_text())) if REPORT.exists() else None
+
+
+def request(cause: str) -> None:
+    """Note that a scrub is due, and start it. A single copy has nothing to be compared with."""
+    if len(facts().servers) > 1:
+        if cause == UNCLEAN or not DUE.exists():
+            files.replace(DUE, cause)
+        subprocess.run(["systemctl", "start", "--no-block", UNIT], check=False, timeout=MOUNT_S)
+
+
+def is_due() -> bool:
+    """Tell whether this server should scrub now. A scrub reads all copies, so only one does the weekly one."""
+    known, report = facts(), last_report()
+    age_s = time.time() - (report.ended_at if report else 0)
+    retry = bool(report and report.differing) and age_s > RETRY_S
+    return DUE.exists() or retry or (known.own == min(known.servers) and age_s > EVERY_S)
+
+
+def progress() -> dict[str, object]:
+    """Return for `status` why and for how long a scrub is due, and the last report with its age."""
+    found: dict[str, object] = {}
+    with suppress(FileNotFoundError):
+        found["due"] = {"cause": DUE.read_text(), "for_s": round(time.time() - DUE.stat().st_mtime)}
+    if report := last_report():
+        found["last"] = asdict(report) | {"age_s": round(time.time() - report.ended_at)}
+    return found
+
+
+def scrub() -> None:
+    """Compare and heal the copies, and write the report. While one is out of reach the scrub stays due."""
+    try:
+        wait(_all_are_there, "not all copies are in reach")
+    except Failed as error:
+        print(f"the copies are compared later: {error}")
+        return
+    try:
+        with _mounted() as mounts:
+            healed, differing = comparison.scrub(mounts)
+    except OSError as error:
+        if error.errno != errno.ENOTCONN:
+            raise
+        print("the copies are compared later: one of them went out of reach")
+        return
+    for word, paths in {"healed": healed, "still differs": differing}.items():
+        for path in paths[:NAMED]:
+            print(f"{word}: {path!a}")
+    print(f"the copies were compared: {len(healed)} files were healed, {len(differing)} still differ")
+    cause = DUE.read_text() if DUE.exists() else ROUTINE
+    report = Report(time.time(), cause, len(healed), len(differing), ascii(differing[0]) if differing else "")
+    files.replace(REPORT, json.dumps(asdict(report)))
+    files.remove(DUE)
+
+
+def _all_are_there() -> bool:
+    known = facts()
+    near = {host for host, connected in reached().items() if connected}
+    return near == keepers() == known.servers.keys() and not is_paused()
+
+
+@contextmanager
+def _mounted() -> Iterator[comparison.Mounts]:
+    """Mount each copy and the volume, from the parts of the configuration that the engine gives its clients."""
+    volume = facts().volume
+    parts = list(TRANSLATOR.finditer((STATE / "vols" / volume / f"{volume}.tcp-fuse.vol").read_text()))
+    clients = {each[1]: each[0] for each in parts if each[2] == "protocol/client"}
+    replication = next(each for each in parts if each[2] == "cluster/replicate")
+    options = [f"--xlator-option={replication[1]}.{each}" for each in HEALER]
+    with ExitStack() as stack:
+        copies = {name: stack.enter_context(_mount(text)) for name, text in clients.items()}
+        whole = stack.enter_context(_mount("".join((*clients.values(), replication[0])), *options))
+        yield comparison.Mounts(copies, whole)
+
+
+@contextmanager
+def _mount(configuration: str, *options: str) -> Iterator[Path]:
+    def run(*argv: str) -> None:
+        try:
+            subprocess.run(argv, check=True, timeout=MOUNT_S)
+        except subprocess.SubprocessError as error:
+            raise Failed(f"the copies cannot be compared: {error}") from None
+
+    # Never a TemporaryDirectory: if it were still mounted, its removal would delete the uploads.
+    place = tempfile.mkdtemp()
+    with tempfile.NamedTemporaryFile("w", buffering=1) as file, ExitStack() as stack:
+        stack.callback(Path(place).rmdir)
+        file.write(configuration)
+        log = ("--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
+        run("glusterfs", f"--volfile={file.name}", "--fopen-keep-cache=off", *log, *options, place)
+        stack.callback(run, "umount", "--lazy", place)
+        run("mount", "-o", "remount,bind,nosymfollow,nodev,nosuid,noexec", place)
+        yield Path(place)

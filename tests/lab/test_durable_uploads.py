@@ -1,0 +1,109 @@
+"""Uploads are on the disks when they are acknowledged, and their copies never differ in silence."""
+
+import subprocess
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from holdfast.components.gluster.build import SCRUB
+from lab.cluster import LabCluster, describe, own_cluster
+from lab.figures import Measured
+from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+SUMS = "cd $0 && find . -type f -printf '%s ' -exec sha256sum {} ';' -o -printf '%p %l\\n' | sort"
+# What a disk that lies, or decays, may leave behind. A file has a second name in the copy, and a directory a link.
+DAMAGE = f"""
+cd {COPY}/damaged
+lose() {{
+    id=$(getfattr --only-values -n trusted.gfid "$1" | od -An -tx1 | tr -d ' \\n')
+    rm -r "$1" ../../.glusterfs/${{id:0:2}}/${{id:2:2}}/${{id:0:8}}-*
+}}
+change() {{ printf "$2" | dd of="$1" conv=notrunc status=none; }}
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    with own_cluster(tmp_path_factory, "folder", SPEC, "well") as made:
+        made.holdfast("apply", "-y", timeout_s=400)
+        yield made
+
+
+def as_application(site: LabCluster, script: str) -> None:
+    site.inside("a", "runuser", "-u", "app", "--", "sh", "-euc", f"cd {FOLDER}; {script}")
+
+
+def copies(site: LabCluster, folder: str = "") -> list[str]:
+    """Return what each server has on its own disk."""
+    return [site.inside(host, "sh", "-c", SUMS, f"{COPY}/{folder}") for host in site.hosts]
+
+
+def uploads_lost_in_a_cut(site: LabCluster, prefix: str, count: int) -> list[str]:
+    """Cut the power of all servers after so many uploads; return those that are not whole afterwards."""
+    argv = site.lab.shell_argv("b", ("runuser", "-u", "app", "--", "python3", "-c", UPLOAD, prefix, "10000"))
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        for line in process.stdout:
+            if (acknowledged := int(line.split()[0]) + 1) == count:
+                site.lab.power_off(*site.hosts)
+    site.lab.power_on(*site.hosts)
+    site.ready()
+    whole = site.inside("c", "find", f"{FOLDER}/", "-size", "100000c", "-printf", "%f\\n").split()
+    return [name for each in range(acknowledged) if (name := f"{prefix}-{each}") not in whole]
+
+
+@pytest.mark.parametrize("count", [7, 40, 150])
+def test_no_upload_is_lost_with_all_servers(site: LabCluster, count: int) -> None:
+    assert uploads_lost_in_a_cut(site, f"of{count}", count) == []
+    a, b, c = copies(site)
+    assert a == b == c
+
+
+def test_copies_are_compared_and_healed_after_an_unclean_stop(site: LabCluster, measured: Measured) -> None:
+    names = "empty twice short changed lost 'odd\nname' folder/lost"
+    as_application(site, f"mkdir -p damaged/folder; cd damaged; seq 20000 | tee {names}; ln -s /etc/shadow link")
+    whole = copies(site, "damaged")
+    site.inside(
+        "a", "bash", "-euc", f"{DAMAGE} truncate -s 0 empty twice; change changed x; lose folder/lost; lose folder"
+    )
+    site.inside("b", "bash", "-euc", f"{DAMAGE} truncate -s 0 twice; truncate -s 4096 short; sync -f .")
+    site.inside("c", "bash", "-euc", f"{DAMAGE} lose lost; change odd* y")
+    site.lab.power_off("b")
+    site.lab.power_on("b")
+    measured("the copies were equal again after (s)", site.ready())
+    assert copies(site, "damaged") == whole
+    assert "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB)
+
+
+def test_status_names_a_file_of_which_no_copy_is_known_to_be_right(site: LabCluster) -> None:
+    as_application(site, "mkdir -p damaged; seq 20000 >damaged/hopeless")
+    for host in ("b", "c"):
+        site.inside(host, "bash", "-euc", f"{DAMAGE} change hopeless {host}")
+    before = copies(site, "damaged")
+    site.inside("a", "systemctl", "start", "--wait", SCRUB)
+    assert "damaged/hopeless" in describe(site.status())
+    assert copies(site, "damaged") == before, "nothing is overwritten on a guess"
+    as_application(site, "rm damaged/hopeless")
+    site.inside("a", "systemctl", "start", "--wait", SCRUB)
+    site.ready()
+
+
+def test_without_synchronous_writes_uploads_are_lost(site: LabCluster, measured: Measured) -> None:
+    """The negative control, and the price."""
+
+    def upload_ms(prefix: str) -> float:
+        begun = time.monotonic()
+        site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, prefix, "100")
+        return (time.monotonic() - begun) * 10
+
+    measured("an upload of 100 kB takes (ms)", upload_ms("synchronous"))
+    for host in site.hosts:
+        site.inside(host, "sh", "-c", f"systemctl stop lab-writeback.timer; chattr -S {COPY} {COPY}/..")
+    measured("without synchronous writes it takes (ms)", upload_ms("cached"))
+    assert "not written synchronously" in site.holdfast("status", expect=None).stdout
+    assert uploads_lost_in_a_cut(site, "unsafe", 40)
+    site.holdfast("apply", "-y")
+    assert uploads_lost_in_a_cut(site, "safe", 40) == []

@@ -1,0 +1,97 @@
+"""Copies of shared files that differ: what is found, which copy is wrong, and what `status` says."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.gluster.readings import read_folder
+from holdfast.components.gluster.service import comparison, scrubbing
+from holdfast.components.gluster.service.comparison import MISSING, Mounts, Version, children, differences, outvoted
+from holdfast.model.watch import Output, State
+
+
+@pytest.fixture
+def mounts(tmp_path: Path) -> Mounts:
+    for name in "abc":
+        (tmp_path / name / "app/2026").mkdir(parents=True)
+        (tmp_path / name / "app/2026/picture").write_text("whole")
+        (tmp_path / name / "app/link").symlink_to("/")
+        (tmp_path / name / f".glusterfs-{name}").mkdir()
+        os.mkfifo(tmp_path / name / "app/pipe")
+    return Mounts({name: tmp_path / name for name in "abc"}, tmp_path / "a")
+
+
+def differing(mounts: Mounts) -> list[str]:
+    return sorted(map(str, differences(mounts, children(mounts, Path()))))
+
+
+def test_equal_copies_do_not_differ_and_no_link_is_followed(mounts: Mounts) -> None:
+    assert differing(mounts) == []
+
+
+@pytest.mark.parametrize("text", ["", "who", "wrong"])
+def test_other_contents_are_found(mounts: Mounts, text: str) -> None:
+    (mounts.copies["b"] / "app/2026/picture").write_text(text)
+    assert differing(mounts) == ["app/2026/picture"]
+
+
+def test_what_only_some_copies_have_is_found(mounts: Mounts) -> None:
+    (mounts.copies["a"] / "app/2026/picture").unlink()
+    (mounts.copies["c"] / "app/.glusterfs").mkdir()
+    assert differing(mounts) == ["app/.glusterfs", "app/2026/picture"]
+
+
+def test_a_file_that_is_not_healed_is_reported(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(comparison, "PAUSE_S", 0)
+    (mounts.copies["c"] / "app/2026/picture").write_text("")
+    assert comparison.scrub(mounts) == ([], ["app/2026/picture"])
+
+
+WHOLE, CHANGED, OTHER, EMPTY = (Version("file", len(text), text) for text in ("whole", "wrong", "other", ""))
+
+
+@pytest.mark.parametrize(
+    ("versions", "wrong"),
+    [
+        ((WHOLE, CHANGED, WHOLE), ["b"]),
+        ((WHOLE, CHANGED, OTHER), []),
+        ((EMPTY, EMPTY, WHOLE), []),
+        ((MISSING, MISSING, WHOLE), []),
+        ((Version("unreadable", 5), Version("unreadable", 5), WHOLE), []),
+    ],
+)
+def test_only_a_majority_of_whole_files_outvotes_a_copy(versions: tuple[Version, ...], wrong: list[str]) -> None:
+    assert outvoted(dict(zip("abc", versions, strict=True))) == wrong
+
+
+def last(**found: object) -> dict[str, object]:
+    return {"scrub": {"last": {"age_s": 60, "cause": scrubbing.ROUTINE, "healed": 0, "differing": 0, **found}}}
+
+
+def due(cause: str, for_s: int) -> dict[str, object]:
+    return {"scrub": {"due": {"cause": cause, "for_s": for_s}}}
+
+
+@pytest.mark.parametrize(
+    ("found", "state", "words"),
+    [
+        (last(), State.OK, ""),
+        (last(healed=2, cause=scrubbing.UNCLEAN), State.OK, ""),
+        (last(healed=2), State.OK, "check the disks"),
+        (last(differing=1, example="'app/x'"), State.DEGRADED, "app/x"),
+        (due(scrubbing.UNCLEAN, 5), State.STARTING, "being compared"),
+        (due(scrubbing.UNCLEAN, 900), State.OK, "being compared"),
+        (due(scrubbing.ROUTINE, 900), State.OK, ""),
+        (due(scrubbing.ROUTINE, 3 * 86400), State.OK, "overdue"),
+        ({"file_system": "xfs"}, State.OK, "not on ext4"),
+        ({"synchronous": False}, State.OK, "holdfast apply"),
+    ],
+)
+def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], state: State, words: str) -> None:
+    answer = {"mounted": True, "copies": dict.fromkeys("abc", True), "waiting": 0, **found}
+    reading = read_folder(Output(0, json.dumps(answer)), own="a")
+    said = reading.reason or reading.warning
+    assert reading.state is state
+    assert words in said if words else not said
