@@ -56,8 +56,9 @@ class Machine:
     owner: Data = field(default_factory=dict)
     task: Data = field(default_factory=dict)
     loses_operator: bool = False
-    # The sealed state of the cluster, by name.
+    # The sealed state of the cluster, by name; whether only root may read it.
     kept: dict[str, str] = field(default_factory=dict)
+    private: bool = False
     # What a storage elsewhere gives this machine.
     stored: dict[str, str] = field(default_factory=dict)
     # What it answers to questions that only look, by their name.
@@ -227,6 +228,7 @@ class Machine:
         return [{"event": "answer", "answer": self.stored}]
 
     def _state_kept(self, request: Data) -> list[Data]:
+        self.private |= request.get("private", False)
         if "wanted" in request:
             stamp, data = self.ledger["state"], self.kept.get(request["wanted"], "")
             return [{"event": "answer", "answer": {"names": sorted(self.kept), "stamp": stamp, "data": data}}]

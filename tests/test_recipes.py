@@ -219,7 +219,8 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
     ):
         with pytest.raises(RunError, match="nothing of it is kept"):
             sent(releases.folder, strange)
-        assert (releases.there(), releases.packed(inputs).read_bytes()) == ({inputs, film}, with_film)
+        assert releases.there() == {inputs, film}
+        assert releases.packed(inputs).read_bytes() == with_film
     releases.pin({"app": inputs})
     releases.settle()
     assert "a" * 64 in sent(releases.folder, ("release", with_film)).there(), "its own pieces need not come again"

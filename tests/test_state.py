@@ -8,7 +8,11 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, Settled, a_shop, released
+from holdfast.design.design import make_design
+from holdfast.design.load import load
+from holdfast.model.backup import STATE
 from holdfast.model.errors import Exit
+from holdfast.model.parts import Directory
 from holdfast.runner.onhost import basics, state, storage
 
 pytestmark = pytest.mark.slow
@@ -205,3 +209,21 @@ def test_a_server_keeps_a_state_when_it_has_all_of_it(tmp_path: Path, monkeypatc
     assert state.answer({"wanted": "r1"}) == {"names": ["current", "r1"], "stamp": {"number": 1}, "data": "Yg=="}
     assert state.answer({"names": ["current"], "stamp": {"number": 2}, "files": {}}) == {"missing": []}
     assert state.answer({"wanted": "r1"}) == {"names": ["current"], "stamp": {"number": 2}, "data": ""}
+    state.answer(first | {"private": True})
+    assert (tmp_path / "state").stat().st_mode & 0o777 == 0o700
+    (tmp_path / "state").chmod(0o750)
+    state.answer(first | {"private": True})
+    assert (tmp_path / "state").stat().st_mode & 0o777 == 0o750
+
+
+def test_only_root_and_who_backs_it_up_may_read_the_state_on_a_server(desk: Desk) -> None:
+    file = desk.folder / "cluster.yaml"
+    file.write_text(file.read_text().replace("promises:", "  backup: {to: [{hosts: [c]}]}\npromises:"))
+    design = make_design(load(file))
+    folders = [(member.host, part) for member, parts in design.parts.items() for part in parts]
+    modes = {host: part.mode for host, part in folders if isinstance(part, Directory) and part.path == STATE}
+    assert (modes, state.FOLDER) == ({"c": 0o750}, Path(STATE))
+    for machine in desk.machines.values():
+        machine.private = False
+    assert desk.holdfast("restart", "-y")[0] == Exit.OK
+    assert {name for name, machine in desk.machines.items() if machine.private} == {"a", "b"}

@@ -8,6 +8,8 @@ from typing import Any
 from holdfast.model.task import Task
 from holdfast.model.watch import Output
 
+# Where every server keeps the cluster's sealed state.
+STATE = "/var/lib/holdfast/state"
 # Why a rotation leaves the key of backups alone.
 KEY_IS_KEPT = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "

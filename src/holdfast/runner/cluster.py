@@ -271,7 +271,7 @@ class Cluster:
         """Save the vault, and bring the copies of the state up to date that the servers keep."""
         key = self.vault.recovery_key
         self.vault.save()
-        failures = await state.keep(site.fleet, self.vault.path.parent, key, command)
+        failures = await state.keep(self.design, site.fleet, self.vault.path.parent, key, command)
         for host, why in failures.items():
             site.say(f"{host} keeps an older copy of the cluster's state: {why}")
 

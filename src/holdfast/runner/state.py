@@ -18,8 +18,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from holdfast.model.backup import StateCopy
-from holdfast.model.parts import put_values
+from holdfast.design.design import Design
+from holdfast.model.backup import STATE, StateCopy
+from holdfast.model.parts import Directory, put_values
 from holdfast.runner import agent, sealing
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.archives import extract_here
@@ -101,7 +102,7 @@ async def listings(fleet: Fleet) -> dict[str, agent.Data]:
     return {host: answer for host, answer in answers.items() if answer["stamp"]}
 
 
-async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, str]:
+async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, str]:
     """Bring the state that the servers keep up to date; return the hosts where that failed, with the reason.
 
     Raises RunError for a release that is damaged in the folder.
@@ -119,8 +120,8 @@ async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, 
     def sealed(name: str) -> bytes:
         return sealing.seal(key, name, releases.packed(digests[name]).read_bytes())
 
-    async def one(_host: str, wire: Wire) -> None:
-        missing = (await agent.ask(wire, "state", request))["missing"]
+    async def one(host: str, wire: Wire) -> None:
+        missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
         for name in (each for each in digests if each in missing):
             large = {"large": name, "size_bytes": len(sealed(name))}
             await agent.ask(wire, "state", large, agent.once(sealed(name)))
@@ -128,6 +129,12 @@ async def keep(fleet: Fleet, folder: Path, key: str, command: str) -> dict[str, 
             await agent.ask(wire, "state", request)
 
     return (await each_host(fleet, one))[1]
+
+
+def _is_private(design: Design, host: str) -> bool:
+    """Return whether only root reads the state on a host. A member that backs it up opens it to its own user."""
+    parts = (part for member in design.on(host) for part in design.parts[member])
+    return not any(isinstance(part, Directory) and part.path == STATE for part in parts)
 
 
 def _packed(folder: Path, manifest: Mapping[str, str]) -> bytes:

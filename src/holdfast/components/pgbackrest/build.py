@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from holdfast.components.pgbackrest.spec import logged_hosts, served
 from holdfast.components.pgbackrest.storage import settings
-from holdfast.model.backup import KEY_IS_KEPT
+from holdfast.model.backup import KEY_IS_KEPT, STATE
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
@@ -245,6 +245,7 @@ def _units(context: Context, user: str) -> Iterable[Part]:
             term=KEPT,
         )
         timer = render(__package__, "upkeep.timer.j2")
+        yield Directory(STATE, group=user, mode=0o750)
         yield File(f"/etc/systemd/system/{UPKEEP}", upkeep)
         yield File(f"/etc/systemd/system/{TIMER}", timer, unit=TIMER, effect=Effect.RESTART)
         yield Unit(TIMER)

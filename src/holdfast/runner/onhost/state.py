@@ -1,9 +1,10 @@
 """The cluster's state as a server keeps it for its operators: files that only the recovery key opens."""
 
 import base64
+import os
 import shutil
 
-from holdfast.host.files import remove, replace, replacing
+from holdfast.host.files import make_folder, remove, replace, replacing
 from holdfast.runner.onhost.archives import received
 from holdfast.runner.onhost.basics import Data
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger
@@ -14,8 +15,11 @@ FOLDER = LEDGER.with_name("state")
 def answer(request: Data) -> Data:
     """Keep files, or give one back (``wanted``, in base64), the ``names`` of all, and the ``stamp`` of the state.
 
-    A ``large`` file is kept that comes over standard input.
+    A ``large`` file is kept that comes over standard input. ``private``: the folder is not to be open to everybody.
     """
+    # A group that was let in stays: its backups run until the end of the apply that moves them away.
+    if request.get("private") and (not FOLDER.exists() or FOLDER.stat().st_mode & 0o007):
+        make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "large" in request:
         place = FOLDER / request["large"]
         with received(FOLDER, request["size_bytes"]) as file, replacing(place, 0o644, 0, 0) as fresh:

@@ -27,10 +27,11 @@ def copied(number: int) -> bool:
     there = set(command(number, "repo-ls", THERE).stdout.decode().split())
     # What names the others comes last: a copy that was cut off is still the one before.
     fresh = [name for name in files if name not in there and name != "current"]
-    done = [command(number, "repo-put", f"{THERE}/{name}", files[name]) for name in (*fresh, "current")]
+    if any(command(number, "repo-put", f"{THERE}/{name}", files[name]).returncode for name in (*fresh, "current")):
+        return False
     for name in there - set(files):
         command(number, "repo-rm", f"{THERE}/{name}")
-    return all(each.returncode == 0 for each in done)
+    return True
 
 
 def command(number: int, verb: str, path: str, content: Path | None = None) -> subprocess.CompletedProcess[bytes]:
