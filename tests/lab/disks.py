@@ -9,7 +9,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from holdfast.runner.sealing import _unseal
+from holdfast.runner.sealing import unseal
 from holdfast.runner.vault import Vault
 from lab import inventory
 from lab.cluster import LabCluster
@@ -67,7 +67,7 @@ def torn_files(now: Disk, before: Disk, sources: Sequence[Contents], key: str) -
         if wrong := min((differing(source, found) for source in sources), key=len, default=[]):
             yield f"{path} is none of the sources: {few(wrong)}"
     for path, data in now.sealed.items():
-        if _unseal(key, Path(path).name, base64.b64decode(data)) is None:
+        if unseal(key, Path(path).name, base64.b64decode(data)) is None:
             yield f"{path} cannot be unsealed"
 
 

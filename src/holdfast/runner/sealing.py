@@ -59,10 +59,10 @@ def seal(key: str, name: str, data: bytes) -> bytes:
 
 def open_current(key: str, sealed: bytes) -> Current | None:
     """Return what a ``current`` holds; None for another key, and for anything else that is given that name."""
-    if archive := _unseal(key, CURRENT, sealed):
+    if archive := unseal(key, CURRENT, sealed):
         return Current(archive, Stamp(**_json_in(archive, STAMP)), _json_in(archive, MANIFEST))
     # It may be a release, in which a server that builds can put a vault and a stamp of its own.
-    if (archive := _unseal(key, "", sealed)) and _has_vault(key, archive):
+    if (archive := unseal(key, "", sealed)) and _has_vault(key, archive):
         return Current(archive, Stamp(**_json_in(archive, STAMP)), None)
     return None
 
@@ -77,7 +77,7 @@ def sealed_name(key: str, checksum: str) -> str:
 
 def open_release(key: str, checksum: str, sealed: bytes) -> bytes | None:
     """Return the archive with this SHA-256; None when anything else is sealed there."""
-    archive = _unseal(key, sealed_name(key, checksum), sealed)
+    archive = unseal(key, sealed_name(key, checksum), sealed)
     return archive if archive and sha256(archive).hexdigest() == checksum else None
 
 
@@ -90,7 +90,7 @@ def unbound_names(key: str, names: Iterable[str]) -> dict[str, str]:
 
 def open_unbound_release(key: str, sealed: bytes) -> bytes | None:
     """Return the archive of some release, which one cannot tell; None for anything else, above all a ``current``."""
-    archive = _unseal(key, "", sealed)
+    archive = unseal(key, "", sealed)
     return archive if archive and not _has_vault(key, archive) else None
 
 
@@ -109,7 +109,7 @@ def _json_in(archive: bytes, name: str) -> Any:
         return json.load(file) if file else {}
 
 
-def _unseal(key: str, name: str, sealed: bytes) -> bytes | None:
+def unseal(key: str, name: str, sealed: bytes) -> bytes | None:
     """Return what was sealed under a name ("": unbound); None for another key or name, and for changed data."""
     if len(sealed) < _NONCE_BYTES + _TAG_BYTES:
         return None
