@@ -28,7 +28,7 @@ from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.parts import OWN_NAMES, Archive, Effect, File, Link, Part, Secret, Unit, key_of, values_in
 from holdfast.model.spec import Spec
-from holdfast.model.watch import Output, Probe
+from holdfast.model.watch import Output, Probe, State, reading_of
 
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
@@ -141,7 +141,7 @@ PROBES = [pytest.param(name, probe, id=f"{name}/{probe}") for name in registry()
 def test_a_captured_answer_reads_as_expected(component: str, sample: Path) -> None:
     data = json.loads(sample.read_text())
     expected = data.pop("expect")
-    reading = probes(component)[probe_of(sample)].read(Output(**data))
+    reading = reading_of(probes(component)[probe_of(sample)], Output(**data))
     got = {"state": reading.state.value, "role": reading.role, "reason": reading.reason, "facts": dict(reading.facts)}
     assert {key: got[key] for key in expected} == expected
     assert reading.state.value == "ok" or reading.reason, "a member that is not well says why"
@@ -159,12 +159,11 @@ def test_a_probe_has_a_healthy_and_a_sick_sample(component: str, probe: str) -> 
 @pytest.mark.parametrize(
     "output",
     [
-        Output(124, stderr="no answer within 3 s"),
         Output(1, stderr="No such file or directory"),
         Output(0, "\0\ufffd]{"),
         Output(0, "[1, 2]\n{}\n"),
     ],
-    ids=["silent", "failed", "garbage", "strange"],
+    ids=["failed", "garbage", "strange"],
 )
 def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str, probe: str, output: Output) -> None:
     try:
@@ -172,6 +171,27 @@ def test_a_reader_survives_nonsense_and_never_takes_it_for_health(component: str
     except (ValueError, KeyError, IndexError, TypeError, AttributeError):
         return  # the runner reads this as unknown
     assert output.exit_code == 0 or reading.state.value != "ok"
+
+
+@pytest.mark.parametrize(("component", "name"), PROBES)
+@pytest.mark.parametrize("exit_code", [124, 28], ids=["ours", "curl's"])
+def test_a_probe_that_timed_out_is_unknown_whatever_it_had_said(component: str, name: str, exit_code: int) -> None:
+    probe = probes(component)[name]
+    said = [json.loads(path.read_text()).get("stdout", "") for path in samples(component) if probe_of(path) == name]
+    (reading,) = {repr(reading_of(probe, Output(exit_code, stdout))) for stdout in ("", *said)}
+    bare = reading_of(replace(probe, read=lambda _: pytest.fail("it reached the reader")), Output(exit_code))
+    assert reading == repr(bare)
+    assert (bare.state, bare.timed_out, bare.role, bare.facts) == (State.UNKNOWN, True, "", {})
+    assert "timed out" in bare.reason
+
+
+@pytest.mark.parametrize(("component", "name"), PROBES)
+def test_a_probe_has_no_time_limit_of_its_own(component: str, name: str) -> None:
+    """A slow host could not stretch it, and a script would go on with half an answer."""
+    argv = probes(component)[name].argv
+    parts = home(component).parts[Member(component, "a")]
+    scripts = [part.content for part in parts if isinstance(part, File) and part.path == argv[0]]
+    assert not re.findall(r"--max-time|--connect-timeout|\btimeout [-$\"0-9]", "\n".join([" ".join(argv), *scripts]))
 
 
 # Golden files

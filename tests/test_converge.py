@@ -355,15 +355,16 @@ def test_no_step_begins_before_every_host_has_accepted_its_files(lab: Lab) -> No
 
 
 def test_a_probe_that_only_timed_out_is_no_licence_to_change_members_together(lab: Lab) -> None:
-    lab.roles(a="replica", b="replica", c="replica")
+    lab.roles(a="replica", b="replica", c="leader")
     lab.apply()
-    for machine in lab.machines.values():
+    for machine in (lab.machines["a"], lab.machines["b"]):
         late = {"exit_code": 124, "stdout": "", "stderr": "no end within 3 s"}
         machine.probes[f"store@{machine.name}/role"] = late
     status = asyncio.run(lab.cluster().status())
-    assert {reading.state for member, reading in status.members if member.component == "store"} == {State.UNKNOWN}
+    states = [reading.state for member, reading in status.members if member.component == "store"]
+    assert states == [State.UNKNOWN, State.UNKNOWN, State.OK]
     lab.told.clear()
-    with pytest.raises(GateError, match=r"store@a \(no end within 3 s\)"):
+    with pytest.raises(GateError, match=r"store@a \(the probe 'role' timed out"):
         lab.apply(spec(size=11))
     assert [text for text in lab.told if text.startswith("changing")] == ["changing store@a"]
 

@@ -281,8 +281,7 @@ def test_nonsense_is_never_ok(read: Any, stdout: str) -> None:
 
 
 @pytest.mark.parametrize("read", [read_etcd, read_postgres])
-def test_silence_is_told_from_refusal(read: Any) -> None:
-    assert "within 2 s" in read(Output(28)).reason
+def test_a_refusal_is_quoted(read: Any) -> None:
     assert "refused" in read(Output(7, "", "curl: (7) refused")).reason
 
 

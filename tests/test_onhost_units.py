@@ -28,10 +28,10 @@ class Server:
         monkeypatch.setattr(units, "PACKAGES", self.packages)
         monkeypatch.setattr(units, "PROC", self.proc)
         monkeypatch.setattr(units, "unit_facts", lambda names, _: {name: self.facts.get(name, {}) for name in names})
-        monkeypatch.setattr(units, "run", self.run)
+        monkeypatch.setattr(units, "ask", self.run)
         monkeypatch.setattr(units, "must", lambda _argv: self.sockets)
 
-    def run(self, _argv: list[str], _timeout_s: float) -> Data:
+    def run(self, _argv: list[str], _timeout_s: float = 0) -> Data:
         return {"stdout": self.listeners}
 
     def package(self, name: str, *files: str, at: float = 0.0) -> None:

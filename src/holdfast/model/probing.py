@@ -2,13 +2,13 @@
 """How programs on a server ask its members for their health, as `holdfast status` does; to a design it is text."""
 
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from importlib import import_module
 from typing import Any
 
-from holdfast.model.watch import Output, Probe, Reading, reading_of, worst
+from holdfast.model.watch import PATIENCE, Output, Probe, Reading, reading_of, worst
 
 LATE = 124
 
@@ -19,30 +19,35 @@ def probe_of(settings: Mapping[str, Any]) -> Probe:
     return Probe(settings["probe"], tuple(settings["argv"]), read, tuple(settings["units"]), settings["timeout_s"])
 
 
-def answer(probe: Probe) -> Output:
-    """Run a probe."""
+def answer(probe: Probe, patience: int = 1) -> Output:
+    """Run a probe, for so many times its limit."""
+    limit_s = probe.timeout_s * patience
+    # timeout(1) also ends what the command has started. Ours is for a command that does not heed it.
+    argv = ("timeout", f"{limit_s:g}", *probe.argv)
     try:
         done = subprocess.run(
-            probe.argv,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=probe.timeout_s,
+            argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=limit_s + 1
         )
     except subprocess.TimeoutExpired:
-        return Output(LATE, stderr=f"no answer within {probe.timeout_s:g} s")
+        return Output(LATE)
     except OSError as error:
         return Output(127, stderr=str(error))
     return Output(done.returncode, done.stdout, done.stderr)
 
 
-def readings(probes: Iterable[Mapping[str, Any]]) -> dict[str, Reading]:
-    """Return how every member is, asked two at a time: who serves customers comes first."""
-    asked = [(each["member"], probe_of(each)) for each in probes]
+def answers(probes: Sequence[Probe]) -> list[Output]:
+    """Run probes two at a time: who serves customers comes first. Those that time out get a second try."""
     with ThreadPoolExecutor(2) as pool:
-        answers = list(pool.map(lambda each: reading_of(each[1], answer(each[1])), asked))
+        first = list(pool.map(answer, probes))
+    # All at once: however many hang, whoever asked this host still gets its answer.
+    with ThreadPoolExecutor(len(probes) or 1) as pool:
+        return list(pool.map(lambda probe, said: answer(probe, PATIENCE) if said.late else said, probes, first))
+
+
+def readings(probes: Iterable[Mapping[str, Any]]) -> dict[str, Reading]:
+    """Return how every member is."""
+    asked = [(each["member"], probe_of(each)) for each in probes]
     own: dict[str, list[Reading]] = {}
-    for (member, _), reading in zip(asked, answers, strict=True):
-        own.setdefault(member, []).append(reading)
+    for (member, probe), output in zip(asked, answers([probe for _, probe in asked]), strict=True):
+        own.setdefault(member, []).append(reading_of(probe, output))
     return {member: worst(tuple(each)) for member, each in own.items()}

@@ -35,7 +35,14 @@ class Task:
 
 def leaves(member: Member, *roles: str) -> Late:
     """Return the condition that a member has none of some roles any more."""
-    return lambda readings: [member] if readings[member].role in roles else []
+    return lambda readings: [member] if readings[member].role in roles or member in in_doubt(readings, roles) else []
+
+
+def in_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
+    """Return the members that may have a leading role unseen: their probes timed out, and nobody else has it."""
+    if not roles or any(reading.role in roles for reading in readings.values()):
+        return ()
+    return tuple(member for member, reading in readings.items() if reading.timed_out)
 
 
 def until_done(member: Member, fact: str, asked: datetime) -> Late:

@@ -19,6 +19,10 @@ class State(StrEnum):
 
 # In the order in which they matter.
 SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
+# Who decides something by a reading gives its probe so many times its limit. `holdfast status` only shows it.
+PATIENCE = 4
+# The limit of a probe that is one request to a service on its own host.
+REQUEST_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +48,7 @@ class Reading:
     ``lasting``: it gets all of its data, which may take hours and ends by itself: no gate loses patience meanwhile.
     ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
     ``available``: False when this host has nothing to examine. Nobody waits for that, and nobody calls it healthy.
+    ``timed_out``: a probe got no answer in time, so a role, a fact or a job that is missing here may be there.
     """
 
     state: State
@@ -55,6 +60,7 @@ class Reading:
     lasting: bool = False
     busy: Mapping[str, float] = field(default_factory=dict)
     available: bool = True
+    timed_out: bool = False
 
     @property
     def word(self) -> str:
@@ -66,7 +72,8 @@ class Reading:
 class Probe:
     """One command, run as root on the member's host, and the reader of its output.
 
-    ``units`` are the systemd units whose journal explains a bad reading.
+    ``units`` are the systemd units whose journal explains a bad reading. ``timeout_s`` is the only limit: a slow
+    host stretches it, which it could not do with one inside the command. The reader never sees a late answer.
     """
 
     name: str
@@ -108,24 +115,32 @@ _OLD_PROBE = "after an update of Holdfast, holdfast apply brings the servers up 
 
 
 def reading_of(probe: Probe, output: Output) -> Reading:
-    """Return what the answer of a probe means, and what helps; an answer that cannot be read is unknown."""
+    """Return what the answer of a probe means, and what helps; one that is late or cannot be read is unknown."""
+    if output.late:
+        return _timed_out(probe)
     try:
         found = probe.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
         why = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
         return Reading(State.UNKNOWN, reason=why, remedy=_OLD_PROBE)
-    if output.late and found.state is State.DOWN:
-        # A busy host is late as well: silence alone is no proof that a member is down.
-        return replace(found, state=State.UNKNOWN)
     return _advised(found, probe.units)
+
+
+def _timed_out(probe: Probe) -> Reading:
+    """A busy host is late as well: silence proves nothing, and neither does half an answer."""
+    why = f"the probe '{probe.name}' timed out: what it asks hangs, or the host is too busy"
+    return Reading(State.UNKNOWN, reason=why, remedy=_journal(probe.units), timed_out=True)
+
+
+def _journal(units: tuple[str, ...]) -> str:
+    return f"journalctl {' '.join(f'-u {unit}' for unit in units)} on that host tells more" if units else ""
 
 
 def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
     """Say what helps where the reader does not: an apply mends what a plan shows, the journal tells the rest."""
     if reading.remedy or reading.state not in (State.DEGRADED, State.DOWN):
         return reading
-    journal = " ".join(f"-u {unit}" for unit in units)
-    more = f"; if that shows nothing, journalctl {journal} on that host tells more" if journal else ""
+    more = f"; if that shows nothing, {_journal(units)}" if units else ""
     return replace(reading, remedy=f"holdfast plan shows whether an apply mends it{more}")
 
 
@@ -154,4 +169,5 @@ def worst(readings: tuple[Reading, ...]) -> Reading:
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
     warning = "; ".join(reading.warning for reading in readings if reading.warning)
     busy = {what: seconds for reading in readings for what, seconds in reading.busy.items()}
-    return replace(chosen, role=role, facts=facts, warning=warning, busy=busy)
+    timed_out = any(reading.timed_out for reading in readings)
+    return replace(chosen, role=role, facts=facts, warning=warning, busy=busy, timed_out=timed_out)

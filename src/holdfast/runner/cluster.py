@@ -24,6 +24,7 @@ from holdfast.runner import authority, builds, converge, fitting, logs, patching
 from holdfast.runner.builds import Build
 from holdfast.runner.causes import explained
 from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, observe, survey
+from holdfast.runner.gate import roles_of
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import Fit, Operation, Patch, Restart
 from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
@@ -248,6 +249,9 @@ class Cluster:
 
     async def _converge(self, site: Site, plan: Plan, command: str, begin: Callable[[], None]) -> None:
         fresh = await self._plan_on(site.fleet)
+        if silent := [f"{host}: {why}" for host, why in fresh.unreachable.items()]:
+            # Their changes are missing from it, which does not mean that they are no longer needed.
+            raise UnreachableError("\n".join([*silent, "the plan could not be checked, so it was not begun"]))
         if fresh.fingerprint != plan.fingerprint:
             raise StaleError(what_changed(plan, fresh))
         # Packing a large release takes longer than servers keep the lock of somebody who is silent.
@@ -334,7 +338,7 @@ class Cluster:
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
         plan = replace(plan, moves=await self._transition().checked(fleet, host_states))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
-        return with_roles(plan, self.design, await observe(self.design, fleet, restarted)) if restarted else plan
+        return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
 
     def _transition(self) -> Transition:
         reach = self.reach or (lambda host: self.connect(host.name))

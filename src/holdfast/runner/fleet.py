@@ -10,7 +10,7 @@ from holdfast.design.judge import UNREACHABLE, warned
 from holdfast.model.backup import Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import Package, Part, Unit
-from holdfast.model.watch import Output, Probe, Reading, State, reading_of, worst
+from holdfast.model.watch import PATIENCE, Output, Probe, Reading, State, reading_of, worst
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
 from holdfast.runner.manifest import is_on_servers, to_look
@@ -100,12 +100,13 @@ def claims(design: Design, host: str) -> Data:
 async def observe(design: Design, fleet: Fleet, only: frozenset[Member] | None = None) -> dict[Member, Reading]:
     """Return the reading of all members (or ``only`` some); members of hosts that do not answer are down.
 
-    Only what is asked for is probed: probes take processor time of the servers that are looked at.
+    Only what is asked for is probed: probes take processor time of the servers that are looked at. They get more
+    time than in a `survey`, as something will be decided by what they say.
     """
 
     async def one(host: str, wire: Wire) -> dict[Member, Reading]:
         members = _those(design, host, only)
-        answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members)})
+        answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, PATIENCE)})
         return readings_of(design, members, answer)
 
     answers, failures = await each_host(fleet, one)
@@ -143,6 +144,8 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
             if idle and found[member].state is State.OK:
                 # No customer may have noticed yet: a timer, for instance.
                 found[member] = replace(found[member], state=State.DEGRADED, reason=f"{idle[0]} does not run")
+            if own and "unanswered" in answer and found[member].state is State.OK:
+                found[member] = replace(found[member], state=State.UNKNOWN, reason=answer["unanswered"])
         return found
 
     answers, failures = await each_host(fleet, one)
@@ -188,10 +191,10 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
     }
 
 
-def probes_to_run(design: Design, members: Iterable[Member]) -> list[Data]:
-    """Return the probes of a host's members as they travel."""
+def probes_to_run(design: Design, members: Iterable[Member], patience: int = 1) -> list[Data]:
+    """Return the probes of a host's members as they travel, with so many times their limits."""
     return [
-        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s}
+        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * patience}
         for key, (_, probe) in _probes_of_all(design, members).items()
     ]
 

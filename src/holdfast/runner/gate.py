@@ -4,13 +4,14 @@ import asyncio
 import time
 from collections.abc import Iterable, Mapping
 
+from holdfast.design.design import Design
 from holdfast.design.judge import NOT_VITAL_S
 from holdfast.model.event import Event
 from holdfast.model.member import Member
-from holdfast.model.task import Late
+from holdfast.model.task import Late, in_doubt
 from holdfast.model.watch import Reading, State
 from holdfast.runner.fleet import Fleet, observe, probes_of
-from holdfast.runner.site import GateError, Site
+from holdfast.runner.site import GateError, Site, UnreachableError
 
 PAUSE_S = 0.5
 
@@ -28,6 +29,15 @@ def lasting(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
 def in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
     """Return the members that have one of some roles."""
     return tuple(member for member, reading in readings.items() if reading.role in roles)
+
+
+def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
+    """Raise UnreachableError when one of the members of a component may lead unseen."""
+    if doubted := in_doubt(readings, roles):
+        raise UnreachableError(
+            f"cannot tell whether {doubted[0].name} leads: {readings[doubted[0]].reason}. "
+            "Try again; if it hangs, stop it on its host first"
+        )
 
 
 async def wait_for(site: Site, members: Iterable[Member], late_ones: Late = sick) -> dict[Member, Reading]:
@@ -65,9 +75,12 @@ async def wait_for(site: Site, members: Iterable[Member], late_ones: Late = sick
 async def let_finish(site: Site, member: Member) -> None:
     """Wait until a member has finished what a restart would cut off, for as long as it may take."""
     begun, shown = time.monotonic(), ""
+    busy: Mapping[str, float] = {}
     while True:
         elapsed_s = time.monotonic() - begun
-        busy = (await observe_only(site, (member,)))[member].busy
+        reading = (await observe_only(site, (member,)))[member]
+        # A job has not ended just because nobody told of it in time.
+        busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
         if not (left := {what: limit_s for what, limit_s in busy.items() if limit_s > elapsed_s}):
             return
         words = f"waiting for the end of {', '.join(left)} on {member.host}"
@@ -106,6 +119,19 @@ async def observe_only(site: Site, members: tuple[Member, ...]) -> dict[Member, 
     wires = {host: wire for host, wire in site.fleet.wires.items() if host in hosts}
     gone = {host: site.fleet.unreachable.get(host, "no connection") for host in hosts - set(wires)}
     return await observe(site.design, Fleet(wires, gone), frozenset(members))
+
+
+async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
+    """Return the readings of members whose roles matter. Raises UnreachableError when one may lead unseen."""
+    readings = await observe(design, fleet, members)
+    for name in sorted({member.component for member, reading in readings.items() if reading.timed_out}):
+        group, roles = design.of(name), design.components[name].leading.roles
+        if roles and len(group) > 1:
+            again = await observe(design, fleet, frozenset(group))
+            if members.intersection(in_doubt(again, roles)):
+                refuse_doubt(again, roles)
+            readings |= {member: again[member] for member in members & again.keys()}
+    return readings
 
 
 def _words(late: Mapping[Member, Reading]) -> str:

@@ -11,7 +11,7 @@ from holdfast.model.restore import Moment
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
 from holdfast.model.watch import Reading
-from holdfast.runner.gate import in_roles
+from holdfast.runner.gate import in_roles, refuse_doubt
 from holdfast.runner.plan import Plan
 from holdfast.runner.site import RunError
 
@@ -76,6 +76,7 @@ def handover(design: Design, component: str, to_host: str, readings: Mapping[Mem
     Raises RunError when nobody leads.
     """
     engine = design.components[component]
+    refuse_doubt(readings, engine.leading.roles)
     leading = in_roles(readings, engine.leading.roles)
     if engine.leading.handover is None or not leading:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
@@ -214,6 +215,9 @@ def restoration(
     contexts = tuple(design.contexts[each] for each in design.of(component) if each.host not in without)
     if recovery is None or not contexts:
         raise RunError(f"no member of {component} can be restored")
+    # The leader's data are kept until the end, so it must be known who that is.
+    own = {member: reading for member, reading in readings.items() if member.component == component}
+    refuse_doubt(own, design.components[component].leading.roles)
     for moment in moments:
         tasks = recovery.restore(contexts, readings, moment)
         steps = (*tasks, *fits, *back_up(design, moment.begun or datetime.now(UTC), without).steps)

@@ -14,7 +14,6 @@ _LATE_S = 120
 _OFTEN = 2
 _WHY = {
     7: "nothing listens on its port",
-    28: "it took the connection, but did not answer within 2 s",
     52: "it closed the connection without an answer",
     56: "it broke the connection off",
 }

@@ -8,7 +8,7 @@ from holdfast.components.app.spec import HEALTH, asked_as, options_of, port_of, 
 from holdfast.components.app.workers import everywhere, guard, guard_program, settings_file, single
 from holdfast.model.component import Context
 from holdfast.model.spec import Layer
-from holdfast.model.watch import Probe, Reading
+from holdfast.model.watch import REQUEST_S, Probe, Reading
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
@@ -27,10 +27,10 @@ def _request(context: Context, probe: str, path: str, reader: Callable[..., Read
     """Return one request, as an edge host makes it for a visitor who came by HTTPS."""
     name = asked_as(context.spec, context.layer, context.host)
     visitor = ("--header", f"Host: {name}", "--header", "X-Forwarded-Proto: https")
-    answer = ("--silent", "--show-error", "--max-time", "2", "--write-out", "\n%{http_code} %{redirect_url}")
+    answer = ("--silent", "--show-error", "--write-out", "\n%{http_code} %{redirect_url}")
     url = f"http://{context.host.address}:{port_of(context.layer)}{path}"
     read = partial(reader, name=name, path=path)
-    return Probe(probe, ("curl", *answer, *visitor, "--globoff", url), read, units=(unit(context.layer),))
+    return Probe(probe, ("curl", *answer, *visitor, "--globoff", url), read, (unit(context.layer),), REQUEST_S)
 
 
 def _workers(layer: Layer) -> Iterator[Probe]:

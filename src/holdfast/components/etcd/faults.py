@@ -114,7 +114,7 @@ def _nospace(context: Context) -> Injection:
 
 def _lead(context: Context) -> Injection:
     url = f"https://{context.host.address}:{CLIENT_PORT}"
-    asked = ("curl", *curl_options(), "-d", "{}", f"{url}/v3/maintenance/status")
+    asked = ("curl", *curl_options(), "--max-time", "2", "-d", "{}", f"{url}/v3/maintenance/status")
     return Injection(context.host.name, (python(_LEAD, url, TLS),), (), (Evidence(asked, read_lead),))
 
 

@@ -29,8 +29,6 @@ def read_etcd(output: Output) -> Reading:
 
 
 def _silence(output: Output) -> str:
-    if output.late:
-        return "does not answer within 2 s: it waits for a quorum, or its disk hangs"
     return f"does not answer: {output.stderr.strip().splitlines()[0]}" if output.stderr.strip() else "does not answer"
 
 

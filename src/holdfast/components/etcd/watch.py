@@ -30,7 +30,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 def curl_options() -> tuple[str, ...]:
     """Return the options with which a member is asked on its own host."""
-    return ("-sS", "--max-time", "2", *TLS_OPTIONS, "-w", "\\n")
+    return ("-sS", *TLS_OPTIONS, "-w", "\\n")
 
 
 def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:

@@ -86,7 +86,7 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
 
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
         phase = _phase(readings[one.member], note)
-        held = phase == HELD and not readings[context.member].role
+        held = phase == HELD and not (readings[context.member].role or readings[context.member].timed_out)
         return [] if held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
@@ -125,7 +125,8 @@ def _not_there(one: Context, note: Mapping[str, Any], members: list[Member]) -> 
 
 def _undo(one: Context, note: Mapping[str, Any]) -> Task:
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
-        return [one.member] if _phase(readings[one.member], note) not in ("", DONE) else []
+        reading = readings[one.member]
+        return [one.member] if reading.timed_out or _phase(reading, note) not in ("", DONE) else []
 
     return Task(
         one.member,

@@ -21,7 +21,7 @@ from holdfast.components.galera.readings import read_archive, read_member, read_
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.watch import Held, Probe, Reading, Watch
+from holdfast.model.watch import REQUEST_S, Held, Probe, Reading, Watch
 
 SERVING = ("writer", "replica")
 NOTED = f"""printf '{{"now": %s, "note": ' "$(date +%s)"; cat {NOTE} 2>/dev/null | grep . || echo '{{}}'; echo '}}'"""
@@ -32,9 +32,10 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if is_arbitrator(context):
         return (Probe("vote", ("cat", VOTE), read_vote, units=(ARBITRATOR_UNIT,)),)
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
-    argv = ("curl", "-sS", "--max-time", "2", "--cacert", f"{TLS}/ca.crt", url)
+    argv = ("curl", "-sS", "--cacert", f"{TLS}/ca.crt", url)
     read = partial(read_member, force=" ".join(tool("force")))
-    member = Probe("member", argv, read, units=(UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ())))
+    units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
+    member = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):
         return (member,)
     return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT)))

@@ -13,9 +13,7 @@ _SHOWN = re.compile(r"^Date:\w+, (.+?) GMT$.*?^Expire date:(.+?) GMT$", re.MULTI
 WARN_USER_DAYS, WARN_DAYS = 30, 25
 _WHY = {
     7: "nothing listens on port 443",
-    28: "port 443 is open, but no answer came within 2 s: the workers hang",
     35: "the TLS handshake fails",
-    124: "no answer within the probe's time",
 }
 
 

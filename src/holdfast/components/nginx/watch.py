@@ -6,7 +6,7 @@ from holdfast.components.nginx.build import LOCAL_NAME, UNIT, certificate
 from holdfast.components.nginx.readings import read_front
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.model.component import Context
-from holdfast.model.watch import Probe
+from holdfast.model.watch import REQUEST_S, Probe
 
 # Each start of openssl takes as long as this whole question, so curl reads the certificate that it is shown anyway.
 _SHOWN = "Date:%header{date}\n%{certs}"
@@ -17,7 +17,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     url = f"https://{LOCAL_NAME}/status"
     # The user's own certificate does not bear our name, so only the handshake is checked here.
     where = ("--insecure", "--resolve", f"{LOCAL_NAME}:443:127.0.0.1")
-    argv = ("curl", "--silent", "--show-error", "--fail", "--max-time", "2", "--write-out", _SHOWN, *where, url)
+    argv = ("curl", "--silent", "--show-error", "--fail", "--write-out", _SHOWN, *where, url)
     users_own = isinstance(context.options, NginxOptions) and bool(context.options.certificate)
     read = partial(read_front, certificate=certificate(context), users_own=users_own)
-    return (Probe("front", argv, read, units=(UNIT,)),)
+    return (Probe("front", argv, read, (UNIT,), REQUEST_S),)

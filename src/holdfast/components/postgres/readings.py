@@ -56,8 +56,6 @@ def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: st
 
 
 def _silence(output: Output) -> str:
-    if output.late:
-        return "Patroni does not answer within 2 s"
     said = output.stderr.strip().splitlines()
     return f"Patroni does not answer: {said[0]}" if said else "Patroni does not answer"
 

@@ -43,9 +43,10 @@ def alert_commands(context: Context) -> AlertCommands | None:
     if context.host.name not in servers(context.spec, context.layer):
         return None
     address = f"https://{context.host.address}:{ALERTS_PORT}"
-    listing = (*ASK, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
+    ask = (*ASK, "--max-time", "20")
+    listing = (*ask, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
     receivers = len(options_of(context.layer).alerts)
-    return AlertCommands(listing, read_alerts, shell(TRIAL, str(receivers), address, *ASK) if receivers else ())
+    return AlertCommands(listing, read_alerts, shell(TRIAL, str(receivers), address, *ask) if receivers else ())
 
 
 def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:

@@ -14,9 +14,9 @@ from holdfast.components.prometheus.readings import read_code, read_refusal
 from holdfast.components.prometheus.spec import servers
 from holdfast.model.component import Context
 from holdfast.model.remains import aside
-from holdfast.model.watch import Probe
+from holdfast.model.watch import REQUEST_S, Probe
 
-CURL = ("curl", "--silent", "--show-error", "--max-time", "2")
+CURL = ("curl", "--silent", "--show-error")
 ASK = (*CURL, "--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key", f"{TLS}/client.key")
 
 
@@ -26,11 +26,11 @@ def probes(context: Context) -> tuple[Probe, ...]:
     if context.host.name not in servers(context.spec, context.layer):
         # This host has no certificate for metrics: it is told so.
         argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{host}:{EXPORTER_PORT}/")
-        return (Probe("refusal", argv, read_refusal, units=(EXPORTER,)),)
+        return (Probe("refusal", argv, read_refusal, (EXPORTER,), REQUEST_S),)
     code = ("--output", "/dev/null", "--write-out", "%{http_code}")
     return (
-        Probe("exporter", (*ASK, *code, f"{host}:{EXPORTER_PORT}/"), read_code, units=(EXPORTER,)),
-        Probe("server", (*ASK, *code, f"{host}:{SERVER_PORT}/-/ready"), read_code, units=(SERVER,)),
-        Probe("alerts", (*ASK, *code, f"{host}:{ALERTS_PORT}/-/ready"), read_code, units=(ALERTS,)),
+        Probe("exporter", (*ASK, *code, f"{host}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
+        Probe("server", (*ASK, *code, f"{host}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
+        Probe("alerts", (*ASK, *code, f"{host}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
         aside(FIGURES, SERVER),
     )

@@ -7,18 +7,18 @@ from holdfast.components.valkey.readings import PRIMARY, read_sentinel, read_sen
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.watch import Held, Probe, Reading, State, Watch
+from holdfast.model.watch import REQUEST_S, Held, Probe, Reading, State, Watch
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Ask the server where data is kept, and the sentinel where there is one."""
     here, names = context.host.name, names_of(context.layer)
     ask = names.script("probe")
-    server = Probe("server", (ask, "server"), read_server, units=(names.server,))
+    server = Probe("server", (ask, "server"), read_server, (names.server,), REQUEST_S)
     keeps_data = here in context.layer.hosts
     # On a host with data the server's role is the member's; alone, the sentinel's is.
     reader = read_sentinel if keeps_data else read_sentinel_only
-    sentinel = Probe("sentinel", (ask, "sentinel"), reader, units=(names.sentinel,))
+    sentinel = Probe("sentinel", (ask, "sentinel"), reader, (names.sentinel,), REQUEST_S)
     return (
         *((server,) if keeps_data else ()),
         *((sentinel,) if here in sentinel_hosts(context.spec, context.layer) else ()),

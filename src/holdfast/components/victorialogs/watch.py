@@ -4,11 +4,11 @@ from holdfast.components.victorialogs.build import DAYS, FOLDER, PORT, UNIT
 from holdfast.components.victorialogs.readings import read_metrics
 from holdfast.model.component import Context
 from holdfast.model.remains import aside
-from holdfast.model.watch import Probe
+from holdfast.model.watch import REQUEST_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Ask it for its own figures."""
     url = f"https://{context.host.name}:{PORT}/metrics"
-    ask = ("curl", "--config", f"{FOLDER}/curl", "--max-time", "2", url)
-    return (Probe("metrics", ask, read_metrics, (UNIT,)), aside(DAYS, UNIT))
+    ask = ("curl", "--config", f"{FOLDER}/curl", url)
+    return (Probe("metrics", ask, read_metrics, (UNIT,), REQUEST_S), aside(DAYS, UNIT))

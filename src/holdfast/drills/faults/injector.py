@@ -159,8 +159,8 @@ def _named(place: str) -> str:
 
 
 def _read(evidence: Evidence, output: Output) -> str:
-    """Return what an answer shows; one that cannot be read shows nothing."""
+    """Return what an answer shows; one that is late or cannot be read shows nothing."""
     try:
-        return evidence.read(output)
+        return "" if output.late else evidence.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError):
         return ""

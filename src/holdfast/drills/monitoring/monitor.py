@@ -20,7 +20,7 @@ from holdfast.drills.record import Moment
 from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR, Milestone
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, Watch
+from holdfast.model.watch import Reading, State, Watch
 from holdfast.runner.fleet import probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
@@ -188,6 +188,10 @@ class Monitor:
         return not self._has_answered(host) and self._machines[host].silent_s < SILENT_S
 
     def _silence(self, host: str) -> Mapping[Member, Reading]:
+        if self._awaited(host):
+            # It is heard, so it is not down.
+            late = Reading(State.UNKNOWN, reason="its probes timed out", timed_out=True)
+            return dict.fromkeys(self._design.on(host), late)
         return unreachable(self._design.on(host), self._machines[host].trouble or "no answer")
 
     async def _journals(self) -> dict[str, tuple[JournalEntry, ...]]:

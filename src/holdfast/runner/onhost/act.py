@@ -9,7 +9,7 @@ import stat
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.runner.onhost.basics import Data, Failed, last_words, must, run, say, unit_states
+from holdfast.runner.onhost.basics import TIMED_OUT, Data, Failed, ask, last_words, must, run, say, unit_states
 from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
 from holdfast.runner.onhost.look import look_unit, look_user
@@ -173,7 +173,8 @@ def verify(units: list[Data]) -> None:
     for part in units:
         if part["verify"] and (done := run(part["verify"], VERIFY_S))["exit_code"]:
             words = (done["stderr"] or done["stdout"]).strip()
-            raise Failed(f"{part['name']} refuses its new configuration (the old files are back): {words[-1500:]}")
+            verdict = "timed out checking" if done["exit_code"] in TIMED_OUT else "refuses"
+            raise Failed(f"{part['name']} {verdict} its new configuration (the old files are back): {words[-1500:]}")
 
 
 def snapshot(path: Path) -> tuple[bytes, os.stat_result] | None:
@@ -257,7 +258,7 @@ def do_step(part: Data) -> bool:
 
     Returns False when it wants to be asked again later, as a member gets all of its data first.
     """
-    if run(part["unless"], 20)["exit_code"] != 0:
+    if ask(part["unless"])["exit_code"] != 0:
         say(event="step", name=part["name"])
         done = run(part["argv"], part["timeout_s"])
         if done["exit_code"] not in (0, os.EX_TEMPFAIL):
@@ -266,7 +267,7 @@ def do_step(part: Data) -> bool:
             say(event="note", text=words)
         if done["exit_code"]:
             return False
-        after = run(part["unless"], 20)
+        after = ask(part["unless"])
         if after["exit_code"] != 0:
             raise Failed(f"step {part['name']} ran, but its state is not there: {after['stdout'] or after['stderr']}")
     say(event="done", key=part["key"])

@@ -2,8 +2,10 @@
 
 import json
 import os
+import signal
 import subprocess
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,7 +16,21 @@ from holdfast.host.errors import Failed as Failed
 LOOKING_NICE = 5
 # While somebody has it, who that is stands in it.
 LOCK = Path("/run/holdfast-apply.lock")
+# Python starts within this time on a server of usual speed, with room to spare.
+USUAL_START_S = 0.05
+# A limit is stretched this many times at the most: every wait has an end.
+SLOWEST = 20.0
+# A question that timed out is asked once more, with so many times its limit.
+AGAIN = 3
+# Our own exit code for that and the one of timeout(1), and curl's.
+TIMED_OUT = (124, 28)
+# systemctl would give up after 25 s however slow the server is, and end like one that was told no.
+NO_BUS_TIMEOUT = {"SYSTEMD_BUS_TIMEOUT": "1d"}
 Data = dict[str, Any]
+
+
+class Unanswered(Exception):
+    """A question that got no answer, so nothing is known. It is no `Failed`: nobody may take it for a no."""
 
 
 def step_back() -> None:
@@ -43,10 +59,22 @@ def say(**event: object) -> None:
     sys.stdout.flush()
 
 
+def slowness() -> float:
+    """Return how many times longer than usual things take here just now, from 1 to `SLOWEST`.
+
+    By the start of a program, not by the load: that says nothing of an emulated or throttled processor.
+    """
+    begun = time.monotonic()
+    with suppress(OSError, subprocess.TimeoutExpired):
+        subprocess.run([sys.executable, "-I", "-S", "-c", ""], capture_output=True, timeout=SLOWEST * USUAL_START_S)
+    return min(max((time.monotonic() - begun) / USUAL_START_S, 1.0), SLOWEST)
+
+
 def run(argv: list[str], timeout_s: float = 60.0, aside: bool = False) -> Data:
     """Run a command; exit code 124 when it runs out of time, 127 when it is not there.
 
-    ``aside``: it comes after what the server is there for (`put_back`).
+    ``timeout_s`` is meant for a server of usual speed: when it is over, the `slowness` of this one stretches it.
+    ``aside``: it comes after what the server is there for (`put_back`), and keeps its limit: a drill looks in rounds.
     """
     pipe = subprocess.PIPE
     try:
@@ -57,19 +85,40 @@ def run(argv: list[str], timeout_s: float = 60.0, aside: bool = False) -> Data:
             stderr=pipe,
             text=True,
             errors="replace",
+            env=os.environ | NO_BUS_TIMEOUT,
             start_new_session=aside,
+            process_group=None if aside else 0,
         )
     except OSError as error:
         return {"exit_code": 127, "stdout": "", "stderr": f"{argv[0]}: {error.strerror}"}
     if aside:
         put_back(process.pid)
     with process:
+        return _ended(process, timeout_s, stretch=not aside)
+
+
+def _ended(process: subprocess.Popen[str], timeout_s: float, stretch: bool) -> Data:
+    """Wait for a process; at the limit it is killed with all that it has started."""
+    begun, waited_s, limit_s = time.monotonic(), 0.0, timeout_s
+    while waited_s < limit_s:
         try:
-            stdout, stderr = process.communicate(timeout=timeout_s)
+            stdout, stderr = process.communicate(timeout=limit_s - waited_s)
         except subprocess.TimeoutExpired:
-            process.kill()
-            return {"exit_code": 124, "stdout": "", "stderr": f"no end within {timeout_s:g} s"}
-    return {"exit_code": process.returncode, "stdout": stdout, "stderr": stderr}
+            waited_s = time.monotonic() - begun
+            limit_s = max(limit_s, timeout_s * slowness()) if stretch else limit_s
+        else:
+            return {"exit_code": process.returncode, "stdout": stdout, "stderr": stderr}
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    return {"exit_code": 124, "stdout": "", "stderr": f"no end within {round(limit_s, 1):g} s"}
+
+
+def ask(argv: list[str], timeout_s: float = 20.0) -> Data:
+    """Run a command that changes nothing, and whose answer will be taken for a fact. Raises Unanswered."""
+    for limit_s in (timeout_s, timeout_s * AGAIN):
+        if (done := run(argv, limit_s))["exit_code"] not in TIMED_OUT:
+            return done
+    raise Unanswered(f"{' '.join(argv[:2])} timed out twice: what it asks hangs, or the host is too busy")
 
 
 def must(argv: list[str], timeout_s: float = 60.0) -> str:
@@ -92,10 +141,15 @@ def unit_states(names: list[str]) -> dict[str, Data]:
 
 
 def unit_facts(names: list[str], properties: str) -> dict[str, Data]:
-    """Return properties of units as systemd gives them; moments in seconds since 1970, after an ``@``."""
+    """Return properties of units as systemd gives them; moments in seconds since 1970, after an ``@``.
+
+    Raises Unanswered.
+    """
     if not names:
         return {}
     argv = ["systemctl", "show", "--timestamp=unix", "-p", properties, "--", *names]
-    blocks = run(argv)["stdout"].strip().split("\n\n")
+    if (done := ask(argv))["exit_code"] and not done["stdout"]:
+        raise Unanswered(last_words(argv, done))
+    blocks = done["stdout"].strip().split("\n\n")
     found = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in blocks]
     return dict(zip(names, found, strict=False))

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from holdfast.host.files import digest_of, make_folder, replace
-from holdfast.runner.onhost.basics import Data, Failed, run
+from holdfast.runner.onhost.basics import Data, Failed, ask
 from holdfast.runner.onhost.ledger import write_ledger
 from holdfast.runner.onhost.names import own_names
 
@@ -42,7 +42,7 @@ def lasting_ones(parts: list[Data]) -> set[str]:
     until_s = time.time() + max(part["renew_s"] for part in parts)
     # Each is trusted itself, so only its time counts.
     trusted = [word for path in own for word in ("-trusted", path)]
-    done = run(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *own])
+    done = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *own])
     good = set(done["stdout"].splitlines())
     return {part["name"] for part, path in zip(parts, own, strict=True) if f"{path}: OK" in good}
 
@@ -55,7 +55,7 @@ def _looked(part: Data, lasting: set[str]) -> Data:
         return {"state": "differs", "why": "for other names, or of another authority"}
     if part["name"] in lasting:
         return {}
-    done = run(["openssl", "x509", "-noout", "-enddate", "-checkend", f"{part['renew_s']:.0f}", "-in", str(own)])
+    done = ask(["openssl", "x509", "-noout", "-enddate", "-checkend", f"{part['renew_s']:.0f}", "-in", str(own)])
     if done["exit_code"] == 0:
         return {}
     end = re.search(r"notAfter=(.+)", done["stdout"])

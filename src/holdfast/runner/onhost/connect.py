@@ -43,8 +43,9 @@ def _tried_at_once(targets: Sequence[Target], wait_s: float) -> dict[Target, str
             else:
                 found[target] = _in_words(code)
         end_s = time.monotonic() + wait_s
-        while waiting.get_map() and (left_s := end_s - time.monotonic()) > 0:
-            for key, _ in waiting.select(left_s):
+        # Silent is who has not answered when we look after the end: a busy host may not have let us look before.
+        while waiting.get_map() and (ready := waiting.select(max(end_s - time.monotonic(), 0))):
+            for key, _ in ready:
                 each, target = key.data
                 waiting.unregister(each)
                 found[target] = _in_words(each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))

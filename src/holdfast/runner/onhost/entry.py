@@ -5,7 +5,7 @@ import errno
 import time
 from importlib import import_module
 
-from holdfast.runner.onhost.basics import Data, Failed, say, step_back
+from holdfast.runner.onhost.basics import Data, Failed, Unanswered, say, step_back
 
 NO_ROOM = "the disk is full and its reserve used up: remove something (du -xm / | sort -n | tail shows what is large)"
 LOOKING = ("look", "observe", "survey", "evidence", "audit")
@@ -20,7 +20,7 @@ def main(request: Data) -> None:
         try:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)
             say(event="answer", answer=answer, seconds=round(time.monotonic() - begun, 3))
-        except Failed as failure:
+        except (Failed, Unanswered) as failure:
             say(event="failed", why=str(failure))
         except Exception as error:
             full = isinstance(error, OSError) and error.errno == errno.ENOSPC

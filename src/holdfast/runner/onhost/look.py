@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import files
-from holdfast.runner.onhost.basics import Data, Failed, run, unit_facts
+from holdfast.runner.onhost.basics import Data, Failed, ask, unit_facts
 from holdfast.runner.onhost.certificates import filled, look_certificates, paths_of
 from holdfast.runner.onhost.ledger import read_ledger
 from holdfast.runner.onhost.units import foreign, loose_units, outdated
@@ -93,7 +93,7 @@ def read_at_start(of: dict[str, list[Data]]) -> dict[str, list[str]]:
 def look_package(part: Data, facts: Data) -> Data:
     """Installed or not; one of the application's may have services of its own that would start."""
     if part["name"] not in facts["packages"]:
-        needless = part.get("physical_only") and not run(["systemd-detect-virt", "--quiet"])["exit_code"]
+        needless = part.get("physical_only") and not ask(["systemd-detect-virt", "--quiet"])["exit_code"]
         return {} if needless else {"state": "absent"}
     loose = facts["loose"].get(part["name"], [])
     return {"state": "differs", "why": f"would start {', '.join(loose)} beside ours"} if loose else {}
@@ -203,8 +203,8 @@ def look_unit(part: Data, facts: Data) -> Data:
 
 
 def look_step(part: Data) -> Data:
-    """Ask the check of a step, or of what is run once for all hosts."""
-    done = run(part["unless"], 20)
+    """Ask the check of a step, or of what is run once for all hosts. Raises Unanswered."""
+    done = ask(part["unless"])
     if done["exit_code"] == 0:
         return {}
     return {"state": "differs", "why": (done["stdout"] or done["stderr"]).strip()[:300] or "not done yet"}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.runner.onhost.act import FORMER, UNIT_FILES
-from holdfast.runner.onhost.basics import Data, Failed, must, run, unit_states
+from holdfast.runner.onhost.basics import Data, Failed, ask, must, run, unit_states
 from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger
 
 # Programs and releases: nothing there is anybody else's.
@@ -78,7 +78,7 @@ def clear(ledger: Data, system: list[str], unmask: list[str]) -> list[str]:
 
 def drop_tables() -> None:
     """Remove our packet rules; some are made to outlive the unit that loads them."""
-    for words in map(str.split, run(["nft", "list", "tables"])["stdout"].splitlines()):
+    for words in map(str.split, ask(["nft", "list", "tables"])["stdout"].splitlines()):
         if words[-1].partition("_")[0] == "holdfast":
             must(["nft", "delete", *words])
 

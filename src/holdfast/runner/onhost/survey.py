@@ -3,11 +3,18 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from holdfast.runner.onhost import observe, units
-from holdfast.runner.onhost.basics import Data
+from holdfast.runner.onhost.basics import Data, Unanswered
 
 
 def answer(request: Data) -> Data:
-    """Return the outputs of probes by key, units that are outdated, and units that do not run though they shall."""
+    """Return the outputs of probes by key, units that are outdated, and units that do not run though they shall.
+
+    ``unanswered``: why nothing is known of units; the probes count all the same.
+    """
     with ThreadPoolExecutor(max_workers=1) as pool:
         asked = pool.submit(units.state_of, request["packages"])
-        return {"probes": observe.answer(request)} | asked.result()
+        probes = {"probes": observe.answer(request)}
+    try:
+        return probes | asked.result()
+    except Unanswered as silence:
+        return probes | {"outdated": {}, "idle": [], "unanswered": str(silence)}

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.runner.onhost.basics import Data, must, run, unit_facts
+from holdfast.runner.onhost.basics import Data, ask, must, unit_facts
 
 PROC, PACKAGES = Path("/proc"), Path("/var/lib/dpkg/info")
 # A template is no unit, and neither are the static ones that others start.
@@ -20,7 +20,7 @@ def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return what `outdated` finds, and which of these units do not run."""
     names = sorted(packages)
     # `systemctl show` fetches every property of a unit, whichever are asked for: it takes five times as long.
-    states = run(["systemctl", "is-active", "--", *names])["stdout"].split()
+    states = ask(["systemctl", "is-active", "--", *names])["stdout"].split()
     idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
     facts = unit_facts([name for name in names if packages[name]], STARTED)
     return {"outdated": outdated(packages, facts), "idle": idle}
@@ -137,7 +137,7 @@ def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Data) ->
 
 def listeners() -> list[tuple[str, str]]:
     """Return the TCP ports that somebody listens on, each with the number of a process."""
-    lines = run(["ss", "-Hltnp"], 10)["stdout"].splitlines()
+    lines = ask(["ss", "-Hltnp"])["stdout"].splitlines()
     found = (re.search(r":(\d+)\s+\S+\s+users:.*?pid=(\d+)", line) for line in lines)
     return sorted({(match[1], match[2]) for match in found if match})
 

@@ -14,6 +14,8 @@ from .session import Session, SilentError, StatementError, quoted
 
 # What a program ends with that is to be asked again later (sysexits.h).
 EX_TEMPFAIL = 75
+# As timeout(1) ends: a check that ends so has not said no.
+TIMED_OUT = 124
 LIMIT_S = 60.0
 # The other site reads the log, and makes dumps.
 REPLICATOR = "holdfast_site"
@@ -93,4 +95,5 @@ if __name__ == "__main__":
     try:
         main(read_facts(sys.argv[1]), sys.argv[2])
     except (SilentError, StatementError) as error:
-        sys.exit(str(error))
+        print(error, file=sys.stderr)
+        sys.exit(TIMED_OUT if isinstance(error.__cause__, TimeoutError) else 1)

@@ -71,7 +71,7 @@ class Session:
             while not said.endswith(f"{mark}\n".encode()):
                 left_s = end - time.monotonic()
                 if left_s <= 0 or not select.select([client.stdout], [], [], left_s)[0]:
-                    raise SilentError(f"no answer within {timeout_s:g} s")
+                    raise TimeoutError(f"no answer within {timeout_s:g} s")
                 piece = os.read(client.stdout.fileno(), 65536)
                 if not piece:
                     raise SilentError(said.decode(errors="replace").strip() or "the session ended")

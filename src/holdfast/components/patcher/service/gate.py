@@ -74,8 +74,11 @@ def against_beginning(view: View, scheduled: bool) -> list[str]:
 def against_leaving(view: View) -> list[str]:
     """A host that may be broken itself can leave, unless it still does work that another host has stopped doing."""
     working = [each for each in view.members if each.state in (State.OK, State.DEGRADED)]
-    here = {each.component for each in working if each.host == view.host and each.vital}
-    return [*_absent(view), *(each.complaint for each in view.sick if each.component in here and each not in working)]
+    # What is unknown here may be the last one that works.
+    own = [each for each in view.members if each.host == view.host and each.vital]
+    here = {each.component for each in own if each in working or each.state == State.UNKNOWN}
+    idle = (each for each in view.sick if each.host != view.host and each not in working)
+    return [*_absent(view), *(each.complaint for each in idle if each.component in here)]
 
 
 def against_ending(view: View, turn: Turn) -> list[str]:
@@ -103,9 +106,10 @@ def excused(view: View, last: Turn) -> tuple[str, ...]:
             *last.excused,
             *(each.name for each in view.sick if each.host != view.host and each.state == State.DOWN),
         )
-    # In a rollback, what is down here is what has to come back.
+    # In a rollback, what is down or hangs here is what has to come back.
+    gone = (State.DOWN, State.UNKNOWN)
     return tuple(
-        each.name for each in view.sick if not (each.host == view.host and each.vital and each.state == State.DOWN)
+        each.name for each in view.sick if not (each.host == view.host and each.vital and each.state in gone)
     )
 
 

@@ -182,4 +182,6 @@ if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
     except (RuntimeError, OSError, subprocess.TimeoutExpired) as error:
-        sys.exit(f"{error}")
+        print(error, file=sys.stderr)
+        # 124, as timeout(1): a check that ends so has not said no.
+        sys.exit(124 if isinstance(error, subprocess.TimeoutExpired) or "statement timeout" in str(error) else 1)

@@ -1,0 +1,229 @@
+"""A time limit is never read as a fact, and a slow server gets more time."""
+
+import asyncio
+import json
+import re
+import socket
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.components.patcher.service.gate import Seen, View, against_leaving, excused
+from holdfast.model import probing
+from holdfast.model.member import Member
+from holdfast.model.task import leaves
+from holdfast.model.updates import Turn
+from holdfast.model.watch import PATIENCE, Output, Probe, Reading, State, reading_of, worst
+from holdfast.runner import agent
+from holdfast.runner.onhost import act, basics, connect, look, survey
+from holdfast.runner.onhost.basics import Data, Failed, Unanswered
+from holdfast.runner.site import UnreachableError
+from machine import Machine
+from test_contract import probes as probes_of_component
+from test_converge import Lab
+from toys import spec
+
+LATE = {"exit_code": 124, "stdout": "", "stderr": "no end within 3 s"}
+SILENT = Reading(State.UNKNOWN, timed_out=True)
+A, B = Member("store", "a"), Member("store", "b")
+
+
+def slowed(monkeypatch: pytest.MonkeyPatch, times: float) -> None:
+    monkeypatch.setattr(basics, "slowness", lambda: times)
+
+
+def late_once(mark: Path, then: str) -> list[str]:
+    """Return a command that hangs the first time."""
+    return ["sh", "-c", f'[ -e "$0" ] || {{ touch "$0"; sleep 60; }}; {then}', str(mark)]
+
+
+def ends(pid: str) -> bool:
+    """Return whether a process is gone within moments; nobody may be there to collect it."""
+    for _ in range(100):
+        if subprocess.run(["ps", "-o", "stat=", "-p", pid], capture_output=True).stdout[:1] in (b"", b"Z"):
+            return True
+        time.sleep(0.05)
+    return False
+
+
+# Commands on a server
+
+
+def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    slowed(monkeypatch, 20)
+    done = basics.run(["sh", "-c", "echo one; sleep 0.7; echo two"], 0.5)
+    assert (done["exit_code"], done["stdout"]) == (0, "one\ntwo\n")
+
+
+@pytest.mark.parametrize(("times", "aside", "limit_s"), [(1, False, 0.2), (3, False, 0.6), (20, True, 0.2)])
+def test_a_hang_ends_at_its_limit(monkeypatch: pytest.MonkeyPatch, times: int, aside: bool, limit_s: float) -> None:
+    slowed(monkeypatch, times)
+    assert basics.run(["sleep", "60"], 0.2, aside) == LATE | {"stderr": f"no end within {limit_s} s"}
+
+
+@pytest.mark.parametrize(("start_s", "least", "most"), [(0.25, 5, 20), (60, 20, 20)])
+def test_slowness_is_how_long_a_program_takes_to_start(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, start_s: float, least: int, most: int
+) -> None:
+    python = tmp_path / "python"
+    python.write_text(f"#!/bin/sh\nexec sleep {start_s}\n")
+    python.chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(python))
+    assert least <= basics.slowness() <= most
+
+
+def test_a_quick_server_shortens_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(basics, "USUAL_START_S", 60.0)
+    assert basics.slowness() == 1
+
+
+def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    slowed(monkeypatch, 1)
+    child = tmp_path / "pid"
+    argv = ("sh", "-c", 'sleep 60 & echo $! > "$0"; wait', str(child))
+    assert basics.run(list(argv), 1.0)["exit_code"] == 124
+    assert ends(child.read_text().strip())
+    assert probing.answer(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).late
+    assert ends(child.read_text().strip())
+
+
+def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    slowed(monkeypatch, 1)
+    assert basics.ask(late_once(tmp_path / "asked", "exit 1"), 1.0)["exit_code"] == 1
+
+
+def test_metrics_and_the_patcher_ask_again_too(tmp_path: Path) -> None:
+    commands = (late_once(tmp_path / "asked", "echo here"), ["sleep", "60"], ["false"])
+    probes = [Probe("p", tuple(argv), lambda _: SILENT, timeout_s=0.5) for argv in commands]
+    assert probing.answers(probes) == [Output(0, "here\n"), Output(124), Output(1)]
+
+
+@pytest.mark.parametrize("exit_code", basics.TIMED_OUT)
+def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path, exit_code: int) -> None:
+    ran = tmp_path / "ran"
+    step = {"name": "s", "unless": ["sh", "-c", f"exit {exit_code}"], "argv": ["touch", str(ran)], "timeout_s": 5}
+    for work in (look.look_step, act.do_step):
+        with pytest.raises(Unanswered, match="timed out twice"):
+            work(step)
+    assert not ran.exists()
+
+
+@pytest.mark.parametrize("said", [LATE, {"exit_code": 1, "stdout": "", "stderr": "Connection timed out"}])
+def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest.MonkeyPatch, said: Data) -> None:
+    monkeypatch.setattr(basics, "run", lambda *_: said)
+    with pytest.raises(Unanswered, match="systemctl show"):
+        look.look_at_systemd({"unit": [{"name": "x.service", "running": True}]})
+    found = survey.answer({"probes": [], "packages": {"x.service": ["x"]}})
+    assert found["unanswered"]
+    assert not found["idle"]
+
+
+def test_a_check_of_new_files_that_timed_out_has_not_refused_them() -> None:
+    with pytest.raises(Failed, match="timed out checking its new configuration"):
+        act.verify([{"name": "x.service", "verify": ["sh", "-c", "exit 124"]}])
+
+
+def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        assert list(connect.tried([server.getsockname()], wait_s=0).values()) == [connect.OPEN]
+
+
+def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
+    request = {"parts": [{"kind": "step", "key": "step:s", "unless": ["sh", "-c", "exit 124"]}]}
+    done = subprocess.run(agent.ARGV, input=agent.payload("look", request), capture_output=True, timeout=60)
+    assert json.loads(done.stdout)["why"].startswith("sh -c timed out twice")
+
+
+# Decisions
+
+
+def test_a_timeout_is_remembered_beside_a_worse_reading() -> None:
+    late = reading_of(Probe("p", (), lambda _: Reading(State.OK)), Output(124))
+    assert worst((Reading(State.DOWN), late)).timed_out
+
+
+def test_a_member_that_timed_out_may_lead_unless_another_one_does() -> None:
+    late = leaves(A, "leader")
+    assert late({A: SILENT, B: Reading(State.OK, "replica")}) == [A]
+    assert late({A: SILENT, B: Reading(State.OK, "leader")}) == []
+    assert late({A: Reading(State.DOWN), B: SILENT}) == []
+
+
+def test_the_patcher_takes_unknown_neither_for_idle_nor_for_back() -> None:
+    own, other = Seen("store", "a", True, State.UNKNOWN), Seen("store", "b", True, State.DOWN)
+    assert against_leaving(View("a", [own, other])) == ["store@b: down"]
+    assert against_leaving(View("a", [own, replace(other, state=State.OK)])) == []
+    assert excused(View("a", [own, other]), Turn.of({})) == ("store@b",)
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Lab:
+    lab = Lab(tmp_path)
+    lab.roles(a="leader", b="replica", c="replica")
+    lab.apply()
+    return lab
+
+
+def test_a_look_that_timed_out_makes_no_plan_stale(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    plan = lab.plan(spec(size=11))
+    monkeypatch.setattr(lab.machines["b"], "_look", lambda _: [{"event": "failed", "why": "it timed out twice"}])
+    with pytest.raises(UnreachableError, match="b: it timed out twice\nthe plan could not be checked"):
+        lab.apply(spec(size=11), plan)
+
+
+def test_no_restart_is_planned_for_one_that_may_lead_unseen(lab: Lab) -> None:
+    plan = lab.plan(spec(size=11))
+    lab.machines["a"].probes["store@a/role"] = LATE
+    with pytest.raises(UnreachableError, match="cannot tell whether store@a leads"):
+        lab.apply(spec(size=11), plan)
+
+
+def test_a_replica_that_hangs_changes_no_plan(lab: Lab) -> None:
+    plan = lab.plan(spec(size=11))
+    lab.machines["b"].probes["store@b/role"] = LATE
+    assert lab.plan(spec(size=11)).fingerprint == plan.fingerprint
+    assert asyncio.run(lab.cluster().status()).health == "degraded"
+
+
+def test_who_decides_waits_longer_than_status(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    limits: list[float] = []
+    observe = Machine._observe
+
+    def noting(machine: Machine, request: Data) -> Any:
+        limits.extend(each["timeout_s"] for each in request["probes"] if each["key"] == "store@a/role")
+        return observe(machine, request)
+
+    monkeypatch.setattr(Machine, "_observe", noting)
+    asyncio.run(lab.cluster().status())
+    asyncio.run(lab.cluster().observe((A,)))
+    assert limits == [3.0, 3.0 * PATIENCE]
+
+
+def test_a_member_whose_units_are_unknown_is_not_healthy(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    usual = lab.machines["a"]._survey
+
+    def without_systemd(request: Data) -> list[Data]:
+        return [each | {"answer": each["answer"] | {"unanswered": "systemctl timed out"}} for each in usual(request)]
+
+    monkeypatch.setattr(lab.machines["a"], "_survey", without_systemd)
+    reading = dict(asyncio.run(lab.cluster().status()).members)[A]
+    assert (reading.state, reading.role, reading.reason) == (State.UNKNOWN, "leader", "systemctl timed out")
+
+
+@pytest.mark.parametrize("lost", ["", "failsafe_mode_is_active", "cluster_unlocked"])
+def test_the_probe_of_postgres_does_not_wait_for_a_dcs_that_is_lost(tmp_path: Path, lost: str) -> None:
+    (tmp_path / "patroni").write_text(json.dumps({"state": "running", "role": "primary", lost: True}))
+    (tmp_path / "cluster").write_text('{"members": []}')
+    probe = probes_of_component("postgres")["postgres"]
+    # Files stand for the two pages, and need no certificates.
+    script = re.sub(r" --(cacert|cert|key) \S+", "", probe.argv[2])
+    argv = ["sh", "-c", script, "probe", tmp_path.as_uri(), str(tmp_path)]
+    said = subprocess.run(argv, capture_output=True, text=True, timeout=30).stdout
+    assert said.splitlines()[1] == ("{}" if lost else '{"members": []}')
+    reading = probe.read(Output(0, said))
+    assert (reading.state, reading.role) == (State.DEGRADED if lost else State.OK, "leader")
