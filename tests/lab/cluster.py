@@ -8,9 +8,10 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ import pytest
 from holdfast.cli.lab import lab_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
+from holdfast.lab import cuts
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.runner.vault import Vault
@@ -186,6 +188,16 @@ class LabCluster:
         for host in hosts:
             self.holdfast("lab", "power", switch, host, timeout_s=120)
 
+    @contextmanager
+    def cut_between(self, one: Sequence[str], other: Sequence[str]) -> Iterator[None]:
+        """Drop all frames between two groups of machines while the block runs; this computer reaches both."""
+        cut = cuts.cut(self.lab.plan, [*product(one, other), *product(other, one)])
+        subprocess.run(cut.inject, check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(cut.heal, check=True)
+
     def rebuild(self, host: str) -> None:
         """Put an empty machine in the place of one."""
         self.power("off", host)
@@ -335,7 +347,12 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabClus
 
 @pytest.fixture
 def cluster(shared_cluster: LabCluster, request: pytest.FixtureRequest) -> LabCluster:
-    """The shared cluster, healthy: what a failed test has broken is mended before the next one."""
+    """The shared cluster, healthy."""
+    return made_healthy(shared_cluster, request)
+
+
+def made_healthy(shared_cluster: LabCluster, request: pytest.FixtureRequest) -> LabCluster:
+    """Wait until the shared cluster is healthy: what a failed test has broken is mended before the next one."""
     again = getattr(request.node, "execution_count", 1) > 1
     if again or request.session.testsfailed > shared_cluster.failures_mended:
         shared_cluster.failures_mended = request.session.testsfailed

@@ -127,6 +127,7 @@ def test_a_killed_apply_is_resumed_by_one_operator_at_a_time(cluster: LabCluster
     assert cluster.drained() == ""
 
 
+@pytest.mark.long
 def test_what_the_design_gives_up_is_removed_if_it_is_ours_and_unchanged(cluster: LabCluster) -> None:
     scribble(cluster, "c", APP_UNIT)
     cluster.edit("app: {", "app: {hosts: [a, b], ")

@@ -15,7 +15,7 @@ from lab.images import PASSWORD, USER, import_base, push, registry, save
 from lab.intruder import refuse_to_each_other
 from lab.visitors import visitors
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 NAME = "new.example.org"
 # 20 s are the goal. The rest is for a computer that is busy, or somewhat slower.
@@ -23,9 +23,9 @@ LIVE_WITHIN_S = 40.0
 # The folder of each example in `examples/`, and a line of it to change.
 EXAMPLES = [
     pytest.param("django", "site", "urls.py", "You are visitor", id="django"),
-    pytest.param("node", "notes", "server.js", "kept", id="node", marks=pytest.mark.long),
-    pytest.param("php", "site", "page.php", "Guest book", id="php", marks=pytest.mark.long),
-    pytest.param("container", "poll", "poll.py", "How it stands", id="container", marks=pytest.mark.long),
+    pytest.param("node", "notes", "server.js", "kept", id="node"),
+    pytest.param("php", "site", "page.php", "Guest book", id="php"),
+    pytest.param("container", "poll", "poll.py", "How it stands", id="container"),
 ]
 
 
@@ -85,7 +85,6 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
     assert f"{words} still" in visit(roomy, *post)
 
 
-@pytest.mark.long
 def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: Measured) -> None:
     deploy(roomy, "container", "poll")
     source = roomy.folder / "container" / "poll.py"
@@ -99,7 +98,6 @@ def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: 
     assert set(answers) == {"HTTP/1.1 200 OK"}
 
 
-@pytest.mark.long
 def test_an_image_comes_from_a_file(roomy: LabCluster) -> None:
     builder, images = max(roomy.hosts), roomy.folder / "images"
     images.mkdir()
@@ -117,7 +115,6 @@ def add_pages(roomy: LabCluster, image: str) -> None:
     roomy.edit("  cache: {}", f"  cache: {{}}\n  pages: {{kind: app, domains: [{NAME}], {image}, {serve}}}")
 
 
-@pytest.mark.long
 def test_an_image_comes_from_a_registry_that_wants_a_password(roomy: LabCluster, tmp_path: Path) -> None:
     builder = max(roomy.hosts)
     import_base(roomy, builder, "localhost/base")

@@ -58,6 +58,7 @@ def handed_over(cluster: LabCluster) -> bool:
     return told(cluster, third) > before
 
 
+@pytest.mark.long
 def test_a_replica_follows_a_new_primary_before_the_sentinels_say_so(cluster: LabCluster) -> None:
     assert any(handed_over(cluster) for _ in range(HANDOVERS)), "nobody was told early: is the helper in use?"
 

@@ -62,6 +62,15 @@ def assert_written(cluster: LabCluster, run: Path) -> None:
     assert "real servers" in json.loads((run / "proof.json").read_text())["machine"]
 
 
+def test_a_leader_that_is_cut_off_with_its_clients_loses_nothing(cluster: LabCluster, measured: Measured) -> None:
+    record = played(cluster, measured, "leader-isolated-with-clients")
+    assert record["faults"][0]["evidence"]
+    for path in record["paths"]:
+        if path["name"] in SAFE:
+            assert path["acknowledged"] > 0
+            measured(f"{path['name']}: longest gap (s)", path["longest_gap_s"])
+
+
 def wait_for_fault(drill: "subprocess.Popen[str]", before: set[str]) -> float:
     """Wait until a drill has made a table of its own on this computer; return when (s, monotonic).
 
@@ -78,6 +87,7 @@ def words_of(drill: "subprocess.Popen[str]") -> str:
     return drill.stderr.read() if drill.stderr else ""
 
 
+@pytest.mark.long
 def test_a_drill_that_is_broken_off_heals_first(cluster: LabCluster) -> None:
     before = set(nft_tables())
     with cluster.running("drill", "run", "leader-standby-cut", "-y") as drill:

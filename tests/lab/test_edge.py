@@ -9,7 +9,7 @@ from holdfast.components.haproxy import web
 from lab.cluster import LabCluster
 from lab.figures import Measured
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # A minute: half of it is left after the power is back, and the host needs a part of that to start.
 REQUESTS, PER_S = 6000, 100.0

@@ -84,6 +84,7 @@ def test_a_switchover_is_seen_as_it_is_and_breaks_nothing(cluster: LabCluster, m
         measured(f"{phase} after (s)", after_s)
 
 
+@pytest.mark.long
 def test_a_second_holder_of_the_address_is_seen_with_its_duration(cluster: LabCluster, measured: Measured) -> None:
     holder = cluster.leader("keepalived")
     second = next(host for host in cluster.hosts if host != holder)

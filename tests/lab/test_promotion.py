@@ -7,7 +7,7 @@ import pytest
 from lab.cluster import LabCluster
 from lab.figures import Measured
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # What PostgreSQL would sleep for, and what the promotion may take: it starts with a psql, and is woken each 0.1 s.
 RETRY_S = 30

@@ -2,16 +2,14 @@
 
 import random
 import re
-import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 
 import pytest
 
 from holdfast.drills.history import Kind, of_kind
-from holdfast.lab import cuts
 from holdfast.model.sites import IN_CHARGE
 from lab.cluster import LabCluster, own_cluster
 from lab.customers import Customers
@@ -77,16 +75,9 @@ def switch(cluster: LabCluster, *words: str) -> str:
     return " ".join((done.stdout + done.stderr).split())
 
 
-@contextmanager
-def apart(cluster: LabCluster) -> Iterator[None]:
+def apart(cluster: LabCluster) -> AbstractContextManager[None]:
     """Cut the link between the sites."""
-    pairs = tuple(pair for host in hosts_at(cluster, "north") for pair in ((host, "z"), ("z", host)))
-    cut = cuts.cut(cluster.lab.plan, pairs)
-    subprocess.run(cut.inject, check=True)
-    try:
-        yield
-    finally:
-        subprocess.run(cut.heal, check=True)
+    return cluster.cut_between(hosts_at(cluster, "north"), ["z"])
 
 
 def test_a_site_is_added_to_a_running_cluster(cluster: LabCluster) -> None:

@@ -90,7 +90,7 @@ def assert_gaps(shop: Customers, measured: Measured, reads_s: float, writes_s: f
 
 @pytest.mark.parametrize("host", ["a", *(pytest.param(host, marks=pytest.mark.long) for host in "bc")])
 def test_any_one_machine_may_lose_its_power(cluster: LabCluster, measured: Measured, host: str) -> None:
-    """The database's leader; and whoever leads nothing, in the long suite and, while many read, in `test_edge.py`."""
+    """The database's leader; and whoever leads nothing, in the long suite (`test_edge.py`: while many read)."""
     if host == "a" and cluster.leader("postgres") != host:
         cluster.holdfast("switchover", "--to", host, "-y")
         assert cluster.leader("postgres", seen=cluster.healthy()) == host
@@ -121,6 +121,7 @@ def assert_told(cluster: LabCluster, dark: str) -> None:
     assert "nothing was changed" in refused
 
 
+@pytest.mark.long
 def test_the_whole_cluster_may_lose_its_power(cluster: LabCluster, measured: Measured) -> None:
     with cluster.customers() as before:
         before.shop_calmly()
