@@ -97,6 +97,10 @@ class Copy:
     enter: tuple[str, ...]
 
 
+# Where the files and the target of a `StateCopy` are, on a server that has nothing of the cluster yet.
+FETCHED_IN = "/run/holdfast-storage"
+
+
 @dataclass(frozen=True, slots=True)
 class StateCopy:
     """The cluster's own state, sealed, in a storage outside of the cluster: any empty server can get it from there.

@@ -102,7 +102,8 @@ class Cluster:
                 if not copies:
                     raise
             host, wire = next(iter(fleet.wires.items()))
-            self.tell(Event(f"no server keeps a state: {host} asks {' and '.join(each.place for each in copies)}"))
+            places = " and ".join(dict.fromkeys(each.place for each in copies))
+            self.tell(Event(f"no server keeps a state: {host} asks {places}"))
             return await state.recall(wire, copies, self.vault.files_of(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:

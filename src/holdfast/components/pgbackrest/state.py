@@ -1,29 +1,28 @@
 """The cluster's own state in a storage elsewhere, for the day when no server is left."""
 
+from holdfast.components.pgbackrest.spec import logged_hosts
 from holdfast.components.pgbackrest.storage import settings
-from holdfast.model.backup import StateCopy
+from holdfast.model.backup import FETCHED_IN, StateCopy
 from holdfast.model.parts import value
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import Elsewhere, Repository, repositories
 from holdfast.model.templates import render
 
-# On a server that has nothing of the cluster yet.
-FOLDER = "/run/holdfast-storage"
 SETTINGS = ("[global]", "log-level-file=off", "log-level-console=off", "log-level-stderr=error", "io-timeout=5")
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:
-    """Return the copies that are outside of the cluster."""
-    every = repositories(spec, layer) if layer.hosts else ()
+    """Return the copies that are outside of the cluster; without a database of its own it makes none."""
+    every = repositories(spec, layer) if layer.hosts and logged_hosts(spec) else ()
     return tuple(_copy(spec, each, each.elsewhere) for each in every if each.elsewhere)
 
 
 def _copy(spec: Spec, repository: Repository, elsewhere: Elsewhere) -> StateCopy:
-    config, script, target = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/fetch", f"{FOLDER}/state"
-    options = settings(elsewhere, spec.name, repository.secrets, f"{FOLDER}/")
+    config, script, target = f"{FETCHED_IN}/pgbackrest.conf", f"{FETCHED_IN}/fetch", f"{FETCHED_IN}/state"
+    options = settings(elsewhere, spec.name, repository.secrets, f"{FETCHED_IN}/")
     files = {
         config: "\n".join((*SETTINGS, *(f"repo1-{name}={word}" for name, word in options.items()), "")),
-        script: render(__package__, "state.sh.j2", config=config, folder=FOLDER, target=target),
-        **{f"{FOLDER}/{option}": value(f"{repository.secrets}/{option}") for option in elsewhere.copied},
+        script: render(__package__, "state.sh.j2", config=config, folder=FETCHED_IN, target=target),
+        **{f"{FETCHED_IN}/{option}": value(f"{repository.secrets}/{option}") for option in elsewhere.copied},
     }
     return StateCopy(elsewhere.place, "pgbackrest", files, ("sh", script), target)

@@ -3,6 +3,7 @@
 from holdfast.components.restic.build import build, data, declare
 from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.spec import place
+from holdfast.components.restic.state import state_copies
 from holdfast.components.restic.tasks import back_up, bring_back
 from holdfast.components.restic.watch import probes
 from holdfast.model.contract import BackupTasks, Component, Membership
@@ -17,5 +18,5 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data),
-    backups=BackupTasks(inventory=inventory, back_up=back_up, bring_back=bring_back),
+    backups=BackupTasks(inventory=inventory, back_up=back_up, bring_back=bring_back, state_copies=state_copies),
 )

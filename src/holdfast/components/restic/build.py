@@ -1,15 +1,17 @@
 """What saves the files of a host, and what lets other hosts save theirs here."""
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
-from holdfast.components.restic.spec import has_database, owners, sources
+from holdfast.components.restic.spec import has_database, looked_after, owners, storages
+from holdfast.components.restic.state import SEALED
+from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, literal, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.storage import S3, Elsewhere, Repository, Sftp, backup_options, repositories, served
+from holdfast.model.storage import Repository, Sftp, backup_options, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, StoreTerms, Terms
 
@@ -18,13 +20,14 @@ PORT, INNER_PORT = 8433, 8434
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
-MODULES = ("__init__", "__main__", "backups", "mending", "notes", "places", "restoring", "streams")
+MODULES = ("__init__", "__main__", "backups", "mending", "notes", "places", "restoring", "state", "streams")
 KEY = "backup/files"
 KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
 SOCKET, SERVER, DOOR = "restic-door.socket", "restic-server.service", "restic-door.service"
 TIMER, UPKEEP, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
+STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 # All that the files of an application can be: a day for each terabyte.
 RESTORE_S = 7 * 86400.0
 
@@ -68,12 +71,16 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("restic-files", f"{PACKAGE} "),
         *package(__package__, PACKAGE, MODULES),
         *(_server(context) if keeps else ()),
-        *_units(),
-        *(
-            Step(f"files of {name}", (PROGRAM, "first", name), ("test", "-e", f"{KNOWN}/{name}"), timeout_s=RESTORE_S)
-            for name in owners(context.spec, host)
-        ),
+        *_units(TIMER, UPKEEP, CHECK),
+        *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),
+        *map(_first_files, owners(context.spec, host)),
     )
+
+
+def _first_files(name: str) -> Step:
+    """Return what brings the files of an application back to a new server; one that was cut off is due again."""
+    are_here = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
+    return Step(f"files of {name}", (PROGRAM, "first", name), are_here, timeout_s=RESTORE_S)
 
 
 def _certificates(host: str, keeps: bool) -> Iterable[Part]:
@@ -97,12 +104,13 @@ def _storage(each: Repository) -> Iterable[Part]:
 
 def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     host = context.host.name
-    kept = served(context.spec, context.layer, host, sources(context.spec))
+    kept = looked_after(context)
     text = {
         "host": host,
         "days": int(backup_options(context.layer).keep.removesuffix("d")),
         "places": [
-            {"place": each.place, "kept": each in kept, "here": each.host == host, **_way(context.spec, each, host)}
+            {"place": each.place, "kept": each in kept, "here": each.host == host}
+            | _way(context.spec, each, host, kept=each in kept)
             for each in every
         ],
         "applications": {
@@ -114,45 +122,16 @@ def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
-def _way(spec: Spec, each: Repository, host: str) -> Mapping[str, object]:
-    """Return how a host reaches a repository: its address, and the engine's options and environment for it."""
+def _way(spec: Spec, each: Repository, host: str, kept: bool) -> dict[str, object]:
+    """Return how a host reaches a repository; ``kept``: it looks after it, and sends the cluster's state there."""
     if each.elsewhere:
-        return _elsewhere(each.elsewhere, spec.name, each)
+        files = f"{FOLDER}/{each.number}."
+        state = {"state": way_to(each.elsewhere, f"{spec.name}/{SEALED}", files)["repository"]} if kept else {}
+        return {**way_to(each.elsewhere, f"{spec.name}/files", files), **state}
     if each.host == host:
         return {"repository": KEPT}
     options = [f"--cacert={FOLDER}/ca.crt", f"--tls-client-cert={FOLDER}/host.pem"]
     return {"address": (each.host, PORT), "repository": f"rest:https://{each.host}:{PORT}/", "options": options}
-
-
-def _elsewhere(place: Elsewhere, cluster: str, each: Repository) -> Mapping[str, object]:
-    files = f"{FOLDER}/{each.number}."
-    match place:
-        case S3():
-            name, _, port = place.endpoint.partition(":")
-            # Stores of one's own have no name for each bucket.
-            lookup = "dns" if place.endpoint.endswith(".amazonaws.com") else "path"
-            return {
-                "address": (name, int(port or 443)),
-                "repository": f"s3:https://{place.endpoint}/{place.bucket}/{cluster}/files",
-                "options": [f"--option=s3.bucket-lookup={lookup}", *([f"--cacert={files}ca"] if place.ca else [])],
-                "environment": {
-                    "AWS_ACCESS_KEY_ID": literal(place.access_key),
-                    "AWS_DEFAULT_REGION": literal(place.region),
-                },
-                "secrets": {"AWS_SECRET_ACCESS_KEY": f"{files}secret_key"},
-            }
-        case Sftp():
-            name, _, port = place.server.partition(":")
-            ssh = (
-                f"-i {files}key -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout=10 "
-                f"-o UserKnownHostsFile={files}known_hosts -o ServerAliveInterval=30"
-            )
-            return {
-                "address": (name, int(port or 22)),
-                "repository": f"sftp://{literal(place.user)}@{name}:{port or 22}/{place.path.rstrip('/')}/{cluster}/files",  # noqa: E501
-                "options": [f"--option=sftp.args={ssh}"],
-            }
-    raise TypeError(f"no way to {place.place}")
 
 
 def _server(context: Context) -> Iterable[Part]:
@@ -175,11 +154,11 @@ def _server(context: Context) -> Iterable[Part]:
     yield Unit(SOCKET)
 
 
-def _units() -> Iterable[Part]:
-    for unit in (UPKEEP, CHECK):
+def _units(timer: str, *services: str) -> Iterable[Part]:
+    for unit in services:
         yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK))
-    yield File(f"{UNITS}/{TIMER}", render(__package__, f"{TIMER}.j2"), unit=TIMER, effect=Effect.RESTART)
-    yield Unit(TIMER)
+    yield File(f"{UNITS}/{timer}", render(__package__, f"{timer}.j2"), unit=timer, effect=Effect.RESTART)
+    yield Unit(timer)
 
 
 def data(context: Context) -> tuple[str, ...]:

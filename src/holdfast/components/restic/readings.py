@@ -1,7 +1,7 @@
 """What the answers of its probes mean."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -9,25 +9,50 @@ from holdfast.model.watch import Output, Reading, State
 
 # Made once an hour; a large one takes its time.
 OLD_S = 4 * 3600
+# The cluster's state is sent within half a minute of a change, with all new releases.
+STATE_LATE_S = 600
 DAMAGED = "/var/lib/restic/damaged"
 
 
-def read_files(output: Output, saves: bool) -> Reading:
-    """Read the notes; ``saves``: this host has files of its own to save."""
+def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Reading:
+    """Read the notes; ``saves``: this host has files of its own to save; ``storages``: where it sends the state."""
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
     answer = json.loads(output.stdout)
     now, note, checks = answer["now"], answer["note"], answer["checks"]
-    wrong = (*(_late(note, now) if saves else ()), *(each["why"] for each in checks.values() if each["why"]))
+    lacking = _without_state(answer, storages)
+    wrong = (
+        *(_late(note, now) if saves else ()),
+        *(each["why"] for each in checks.values() if each["why"]),
+        *(f"{place} lacks the cluster's state, with the key of the backups: {why}" for place, why in lacking if why),
+    )
     newest = note.get("newest", {}).values()
     facts = {"newest_backup": str(max(newest))} if newest else {}
     facts |= {f"restored of {name}": str(at) for name, at in note.get("restored", {}).items()}
+    if storages and answer.get("changed"):
+        facts["state"] = "not sent yet" if lacking else "sent"
     return Reading(
         State.DEGRADED if wrong else State.OK,
         reason="; ".join(wrong),
         facts=facts,
         warning="; ".join(_soon(answer, saves and not wrong and not newest)),
     )
+
+
+def _without_state(answer: Mapping[str, Any], storages: Sequence[str]) -> list[tuple[str, str]]:
+    """Return the storages that lack the newest state, each with the reason: "" while it may be on its way."""
+    changed, sent = answer.get("changed", 0), answer.get("sent", {})
+    late = f"it was not sent since it changed at {_words(changed)}" if answer["now"] - changed > STATE_LATE_S else ""
+    notes = {place: sent.get(place, {}) for place in storages}
+    return [
+        (place, each.get("why", late))
+        for place, each in notes.items()
+        if "why" in each or each.get("version", 0) < changed
+    ]
+
+
+def _words(seconds: float) -> str:
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[str]:
@@ -44,7 +69,7 @@ def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[str]:
 def _late(note: Mapping[str, Any], now: int) -> Iterator[str]:
     for place, why in note.get("wrong", {}).items():
         last = note["newest"].get(place)
-        since = f"since {datetime.fromtimestamp(last, UTC):%Y-%m-%d %H:%M} UTC" if last else "yet"
+        since = f"since {_words(last)}" if last else "yet"
         yield f"no files were saved in {place} {since}: {why}"
     if note and now - note["at"] > OLD_S:
-        yield f"nobody has saved files since {datetime.fromtimestamp(note['at'], UTC):%Y-%m-%d %H:%M} UTC"
+        yield f"nobody has saved files since {_words(note['at'])}"

@@ -1,7 +1,8 @@
 """Which hosts have something to keep, and which keep it."""
 
+from holdfast.model.component import Context
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.storage import repositories
+from holdfast.model.storage import Repository, repositories, served
 
 
 def owners(spec: Spec, host: str = "") -> tuple[str, ...]:
@@ -22,6 +23,16 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def sources(spec: Spec) -> tuple[str, ...]:
     """Return the hosts that have such files, or a database that copies itself, sorted."""
     return tuple(sorted(host.name for host in spec.hosts if owners(spec, host.name) or has_database(spec, host.name)))
+
+
+def looked_after(context: Context) -> tuple[Repository, ...]:
+    """Return the repositories that a member makes, thins out and checks."""
+    return served(context.spec, context.layer, context.host.name, sources(context.spec))
+
+
+def storages(context: Context) -> tuple[str, ...]:
+    """Return the places elsewhere to which a member sends the cluster's state."""
+    return tuple(each.place for each in looked_after(context) if each.elsewhere)
 
 
 def has_database(spec: Spec, host: str) -> bool:

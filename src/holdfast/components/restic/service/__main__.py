@@ -7,7 +7,9 @@ restic-files check          read those places once a week, as disks forget
 restic-files mend           remove what dead processes and power cuts have left in the place that this host keeps;
                             for a moment when no other host sends anything
 restic-files list           what every place has, as JSON
-restic-files first APP      on a server that has no files of it yet: bring back those that it had
+restic-files state          the cluster's sealed state goes to the storages that this host looks after, if it is new
+restic-files first APP [--empty]   into its folders that are empty, bring back the files that they had; --empty: a
+                            place that does not answer has none
 restic-files restore APP MOMENT [--missing]   its files go back; MOMENT in ISO 8601, or latest, or undo
 
 For databases that make backups by themselves:
@@ -25,6 +27,7 @@ from .mending import mend
 from .notes import alone, settings
 from .places import Failed
 from .restoring import first, restore
+from .state import send_state
 from .streams import bring, keep
 from .streams import listed as streams_of
 
@@ -33,9 +36,11 @@ def main() -> None:
     """Do what the words ask for; what fails is said in one sentence."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="verb", required=True)
-    for name in ("run", "upkeep", "check", "mend", "list"):
+    for name in ("run", "upkeep", "check", "mend", "list", "state"):
         verbs.add_parser(name)
-    verbs.add_parser("first").add_argument("application")
+    beginning = verbs.add_parser("first")
+    beginning.add_argument("application")
+    beginning.add_argument("--empty", action="store_true")
     restoring = verbs.add_parser("restore")
     restoring.add_argument("application")
     restoring.add_argument("moment")
@@ -54,15 +59,15 @@ def main() -> None:
     if given.verb == "list":
         print(json.dumps(listed()))
         return
-    if given.verb in ("check", "mend"):
-        check() if given.verb == "check" else mend(young_s=0)
+    if chore := {"check": check, "mend": lambda: mend(young_s=0), "state": send_state}.get(given.verb):
+        chore()
         return
     if given.verb == "restore":
         pause()
     try:
         with alone():
             if given.verb == "first":
-                first(given.application)
+                first(given.application, given.empty)
             elif given.verb == "restore":
                 restore(given.application, given.moment, given.missing)
             elif given.verb == "upkeep":

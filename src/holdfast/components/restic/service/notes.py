@@ -14,9 +14,12 @@ ROOT = Path("/var/lib/restic")
 # take hours; and the applications whose files are here for sure.
 NOTE, CHECKS, KNOWN = ROOT / "note.json", ROOT / "checks.json", ROOT / "known"
 LOCK = ROOT / "lock"
+# By storage: which version of the cluster's state it has, and why not the newest.
+SENT = ROOT / "state.json"
 # Of the repository kept here: what was damaged, whether its index must be made anew for that, and a copy of the files
 # without which all of it would be lost.
 DAMAGED, OWED, SPARE = ROOT / "damaged", ROOT / "index-owed", ROOT / "spare"
+BEGUN = "begun"
 Data = dict[str, Any]
 
 
@@ -50,20 +53,22 @@ def put(path: Path, text: str) -> None:
     new.replace(path)
 
 
-def mark(name: str, how: str = "here") -> None:
-    """Note that the files of an application are here, or on their way."""
+def mark(name: str, *coming: str) -> None:
+    """Note that the files of an application are here, or that those of some folders are on their way."""
     KNOWN.mkdir(parents=True, exist_ok=True)
-    put(KNOWN / name, how)
+    put(KNOWN / name, "\n".join((BEGUN, *coming)) if coming else "here")
 
 
-def is_begun(name: str) -> bool:
-    """Tell whether files were being brought back when that was cut off."""
-    return (KNOWN / name).exists() and (KNOWN / name).read_text() == "begun"
+def begun(name: str) -> list[str]:
+    """Return the folders whose files were being brought back when that was cut off."""
+    how, *folders = (KNOWN / name).read_text().split("\n") if (KNOWN / name).exists() else [""]
+    # Older versions named none, and meant all.
+    return (folders or list(settings()["applications"][name]["folders"])) if how == BEGUN else []
 
 
 def is_known(name: str) -> bool:
     """Tell whether the files of an application are here for sure: else an empty folder would become the newest."""
-    return (KNOWN / name).exists() and not is_begun(name)
+    return (KNOWN / name).exists() and not begun(name)
 
 
 @contextmanager

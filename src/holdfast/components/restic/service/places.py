@@ -12,7 +12,7 @@ from pathlib import Path
 
 from .notes import Data
 
-ENGINE, KEY = "restic", "/etc/restic/key"
+ENGINE, KEY, CACHE = "restic", "/etc/restic/key", "/var/cache/restic"
 CONNECT_S = 3
 PAUSE_S = 5
 ANSWER_S = 15
@@ -72,7 +72,8 @@ def run(
 
 def call(place: Data, *words: str) -> tuple[list[str], dict[str, str]]:
     """Return how the engine is called with the repository of a place: its words, and its environment."""
-    own = ("--repo", place["repository"], "--password-file", KEY, "--cache-dir", "/var/cache/restic")
+    key = "--insecure-no-password" if place.get("sealed") else f"--password-file={KEY}"
+    own = ("--repo", place["repository"], key, f"--cache-dir={CACHE}")
     secrets = {name: Path(path).read_text().strip() for name, path in place.get("secrets", {}).items()}
     return [ENGINE, *own, *place.get("options", ()), *words], os.environ | place.get("environment", {}) | secrets
 

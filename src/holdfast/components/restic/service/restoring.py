@@ -13,26 +13,46 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 
 from .backups import back_up, soon
-from .notes import NOTE, Data, is_begun, mark, note, noted, settings
+from .notes import NOTE, Data, begun, mark, note, noted, settings
 from .places import HURRIED, UNDO, Answers, Failed, asked, for_reading, moment, restic, run, unready
 
+PROGRAM = "/usr/local/lib/holdfast/restic-files"
+# So long a place may be silent while a server is set up: one on another new host is only just starting.
+SILENT_S = 20.0
 
-def first(name: str) -> None:
-    """Bring the files back that an application had on this host, if the server is a new one."""
+
+def first(name: str, may_be_empty: bool = False) -> None:
+    """Bring the files back that the empty folders of an application had on this host: its server is a new one.
+
+    Raises Failed while nobody can know whether it had any: it must not serve, or save, an empty folder then.
+    """
     own = settings()["applications"][name]
-    if not is_begun(name) and any(Path(each).is_dir() and any(Path(each).iterdir()) for each in own["folders"]):
-        mark(name)
-        return
-    answers = asked(settings()["places"])
-    found = newest_of(name, answers, time.time())
-    if found:
-        mark(name, "begun")
-        bring_back(*found, own, missing=False)
+    lacking = [each for each in own["folders"] if each in begun(name) or is_empty(Path(each))]
+    if lacking and (found := last_backup(name, may_be_empty)):
+        mark(name, *lacking)
+        bring_back(*found, own | {"folders": lacking}, missing=False)
         print(f"the files of {name} are those of {words(found[1]['begun'])}, from {found[0]['place']}")
-    elif silent := [each for _, each in answers if isinstance(each, str)]:
-        print(f"{'; '.join(silent)}. If {name} had files here: holdfast restore --layer {name} --latest")
     mark(name)
     soon()
+
+
+def is_empty(folder: Path) -> bool:
+    """Tell whether a folder has nothing in it, or is not there."""
+    return not folder.is_dir() or not any(folder.iterdir())
+
+
+def last_backup(name: str, may_be_empty: bool) -> tuple[Data, Data] | None:
+    """Return the newest backup of an application here; None when every place says that it has none. Raises Failed."""
+    until = time.monotonic() + SILENT_S
+    while True:
+        answers = asked(settings()["places"])
+        silent = [each for _, each in answers if isinstance(each, str)]
+        if (found := newest_of(name, answers, time.time())) or not silent or may_be_empty:
+            return found
+        if time.monotonic() > until:
+            way = f"if it never had any, run this on {settings()['host']}: {PROGRAM} first {name} --empty"
+            raise Failed(f"nobody knows whether {name} has files in the backups: {'; '.join(silent)}; {way}")
+        time.sleep(1)
 
 
 def newest_of(name: str, answers: Answers, before: float, undo: bool = False) -> tuple[Data, Data] | None:
