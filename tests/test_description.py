@@ -210,7 +210,7 @@ def test_only_a_backup_outside_brings_all_servers_back() -> None:
     assert row(document("usual"), "A fire.*")[1] == "Everything on the servers"
     assert "holdfast replace a b c" in row(document("offsite"), "All servers are lost")[0]
     assert row(document("galera"), "A fire.*")[1] == "The database's last minute and the last hour of uploads"
-    assert "does not fetch its data by itself" in document("galera")
+    assert "the cluster file, the recovery key, and access to" in " ".join(document("galera").split())
 
 
 @pytest.mark.parametrize(("name", "seconds"), [("usual", 26), ("galera", 8)])

@@ -20,11 +20,17 @@ FILER, S3 = 18888, 18333
 
 
 @contextmanager
-def sftp_storage(address: str, folder: Path, beside: Path) -> Iterator[str]:
+def sftp_storage(address: str, folder: Path, beside: Path, silent: threading.Event | None = None) -> Iterator[str]:
     """Serve a folder while the block runs; yields the place as a cluster file names it.
 
-    The keys that the file names are put beside it.
+    The keys that the file names are put beside it. While ``silent`` is set, it hangs up on everybody.
     """
+
+    class Door(asyncssh.SSHServer):
+        def connection_made(self, conn: asyncssh.SSHServerConnection) -> None:
+            if silent and silent.is_set():
+                loop.call_soon(conn.abort)
+
     own, client = (asyncssh.generate_private_key("ssh-ed25519") for _ in range(2))
     client.write_private_key(beside / "storage.key")
     folder.mkdir(exist_ok=True)
@@ -36,6 +42,9 @@ def sftp_storage(address: str, folder: Path, beside: Path) -> Iterator[str]:
     async def serve() -> asyncssh.SSHAcceptor:
         return await asyncssh.listen(
             address,
+            # Any free one. OpenSSH would not find port 22 as it is written below.
+            port=0,
+            server_factory=Door,
             server_host_keys=[own],
             authorized_client_keys=asyncssh.import_authorized_keys(client.export_public_key().decode()),
             sftp_factory=partial(asyncssh.SFTPServer, chroot=bytes(folder)),

@@ -37,7 +37,9 @@ class Page(BaseHTTPRequestHandler):
         self.answer(name)
 
     def do_GET(self) -> None:
-        names = ask("SELECT name FROM uploads") if self.path == "/all" else []
+        # With an empty database it is a fresh installation, as sites are.
+        is_wanted = self.path == "/all" and ask("SHOW TABLES LIKE 'uploads'")
+        names = ask("SELECT name FROM uploads") if is_wanted else []
         # After the loss of a site, the last rows may have no file.
         self.answer({name: (UPLOADS / name).read_text() for name in names if (UPLOADS / name).exists()})
 

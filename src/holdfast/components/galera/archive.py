@@ -13,12 +13,17 @@ from holdfast.components.galera.names import (
     COPY_SOCKET,
     PROOF_TIMER,
     PROOF_UNIT,
+    SEED_PATH,
+    SEED_UNIT,
+    SEED_WANTED,
+    SEEDED,
     USER,
     tool,
 )
 from holdfast.model.backup import Backup, Backups, Copy, Inventory
 from holdfast.model.component import Context
-from holdfast.model.parts import Effect, File, Part, Unit
+from holdfast.model.parts import Effect, File, Part, Step, Unit
+from holdfast.model.sites import STANDBY
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, until_done
 from holdfast.model.templates import render
@@ -52,6 +57,18 @@ def archive_units(context: Context) -> Iterable[Part]:
         text = render(__package__, "archive.timer.j2", when=when if timer == PROOF_TIMER else "")
         yield File(f"{UNITS}/{timer}", text, unit=timer, effect=Effect.RESTART)
         yield Unit(timer)
+
+
+def seed_parts(context: Context) -> Iterable[Part]:
+    """Return what gives a database without data those of its backups, and tells the operator so, once."""
+    program = tool("seed", *((STANDBY,) if context.spec.sites else ()))
+    yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
+    text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
+    yield File(f"{UNITS}/{SEED_PATH}", text, unit=SEED_PATH, effect=Effect.RESTART)
+    yield Unit(SEED_PATH)
+    # Due from the first question on: a plan must not go stale because the data have arrived meanwhile.
+    is_told = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
+    yield Step("tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), is_told)
 
 
 def inventory(context: Context, thorough: bool) -> Inventory:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Mapping
 
 from holdfast.components.galera.alerts import ALERTS, CHARTS, LIMITS
-from holdfast.components.galera.archive import archive_units, store_of
+from holdfast.components.galera.archive import archive_units, seed_parts, store_of
 from holdfast.components.galera.names import (
     ACCOUNT,
     ACCOUNTS,
@@ -67,6 +67,7 @@ MODULES = (
     "restore",
     "roles",
     "run",
+    "seed",
     "session",
     "status",
     "store",
@@ -92,8 +93,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Peer(STATUS_PORT, "who has the newest data"),
             *((Peer(PORT, "replication to the standby site", between_sites=True),) if spec.sites else ()),
         ),
-        # Of the store only the terms are needed: its program is on this host.
-        needs=(Need("store", scope="here", first=False, optional=True, flow=False),),
+        # Its program is on this host, and is asked before a database without data starts.
+        needs=(Need("store", scope="here", optional=True, flow=False),),
         identities=("sql",),
     )
 
@@ -180,7 +181,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Unit(STATUS_UNIT),
         Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),
         *site_parts(context, version),
-        *((Directory(NOTE_FOLDER), *archive_units(context)) if store_of(context) else ()),
+        *((Directory(NOTE_FOLDER), *archive_units(context), *seed_parts(context)) if store_of(context) else ()),
     )
 
 

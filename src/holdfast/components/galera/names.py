@@ -26,8 +26,10 @@ SEEN_FOLDER = "galera"
 # What makes backups, and hands over the log between them. Their note belongs to root, as the store does.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
+# What gives a database without data those of its backups; `service/facts.py` says what the files mean.
+SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 NOTE_FOLDER = "/var/lib/galera-archive"
-NOTE = f"{NOTE_FOLDER}/archive.json"
+NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
 COPY_SOCKET = "/var/lib/mysql/.copies/open/socket"
 # Of the numbers that all members give a transaction; a member's own changes have another one.
 DOMAIN = 1

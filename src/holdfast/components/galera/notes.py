@@ -10,12 +10,6 @@ from holdfast.model.spec import Layer, Spec
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield who takes writes, and the limits that an owner must know."""
     options = options_of(layer)
-    if spec.of_kind("backup"):
-        yield Note(
-            Topic.BACKUPS,
-            "If all its servers are lost, MariaDB does not fetch its data by itself. Restore it from a backup that "
-            f"survived: holdfast restore --layer {layer.name} --to MOMENT.",
-        )
     if spec.sites:
         yield Note(
             Topic.RISKS,

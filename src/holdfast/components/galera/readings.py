@@ -81,9 +81,18 @@ def _words(seconds: float) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
+def _seeded(note: Mapping[str, Any], why: str) -> Reading:
+    """Say how far a member is that gets the first data of its cluster."""
+    if "failed" in note:
+        return Reading(State.DOWN, reason=why, remedy="it tries again by itself, until the backups answer")
+    return Reading(State.STARTING, reason=why, lasting="restores" in note)
+
+
 def _waiting(said: dict[str, Any], force: str) -> Reading:
     """Say for whom a member waits, and what helps when that one will never come."""
     facts = {"position": str(said["position"])}
+    if "seed" in said:
+        return _seeded(said["seed"], said["why"])
     remedy = f"bring it back; if it is gone for good, as root on this host: {force}, which says what would be lost"
     missing = "which does not answer" in said["why"]
     return Reading(State.DOWN, reason=said["why"], facts=facts, remedy=remedy if missing else "it goes on by itself")

@@ -9,6 +9,7 @@ from holdfast.components.galera.names import (
     ARCHIVE_UNIT,
     BACKUP_UNIT,
     NOTE,
+    SEED_UNIT,
     SITE_UNIT,
     STATUS_PORT,
     STATUS_UNIT,
@@ -38,7 +39,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     member = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):
         return (member,)
-    return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT)))
+    return (member, Probe("archive", ("sh", "-c", NOTED), read_archive, units=(ARCHIVE_UNIT, BACKUP_UNIT, SEED_UNIT)))
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

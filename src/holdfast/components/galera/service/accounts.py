@@ -7,8 +7,8 @@ import time
 from hashlib import sha1
 
 from .decision import READY, RUNS
-from .facts import Facts, read_facts, read_json
-from .peers import state_of
+from .facts import SEED, Facts, read_facts, read_json
+from .peers import state_of, states
 from .roles import SYNCED
 from .session import Session, SilentError, StatementError, quoted
 
@@ -68,15 +68,18 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
 
 
 def wait_for_server(facts: Facts) -> None:
-    """Wait until the server serves. Raises SystemExit: with EX_TEMPFAIL while it gets all of its data."""
+    """Wait until the server serves. Raises SystemExit: with EX_TEMPFAIL while it or the first one gets all data."""
     end = time.monotonic() + LIMIT_S
+    seed: dict[str, str] = {}
     while True:
         state = state_of(facts, facts.own)
         if state.get("phase") == RUNS and state.get("state") == SYNCED:
             return
+        if state.get("phase") == READY:
+            seed = next((each[SEED] for each in states(facts, facts.members).values() if SEED in each), seed)
         if time.monotonic() > end:
             print(state.get("why") or "the server does not answer")
-            sys.exit(EX_TEMPFAIL if state.get("phase") != READY else 1)
+            sys.exit(EX_TEMPFAIL if state.get("phase") != READY or "restores" in seed else 1)
         time.sleep(0.5)
 
 

@@ -18,6 +18,11 @@ FORCED = Path("/run/mysqld/forced.json")
 RESTORE = "/var/lib/galera-archive/restore.json"
 # The histories that restores which began here have ended.
 ENDED = "/var/lib/galera-archive/ended.json"
+# When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
+# second is there. How far root is with them; and what the next apply tells of it.
+SEED = "seed"
+SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
+SEED_NOTE, SEEDED = "/run/galera-seed/note.json", Path("/var/lib/galera-archive/seeded")
 
 
 @dataclass(frozen=True, slots=True)

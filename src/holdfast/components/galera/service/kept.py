@@ -87,6 +87,20 @@ def history_at(kept: Iterable[Kept], at: float) -> str:
     return max(past)[1]
 
 
+def last_backup(kept: tuple[Kept, ...], silent: Mapping[str, str]) -> Kept | None:
+    """Return the backup that a cluster without data goes on with; None when it is sure to be a new one.
+
+    ``silent``: why places did not tell what they have. Raises NoBackupError: one of those may have the only backup.
+    """
+    if fulls := [each for each in kept if each.full]:
+        return max(fulls, key=lambda each: each.ended)
+    if silent:
+        raise NoBackupError(f"nobody knows whether there are backups: {'; '.join(silent.values())}")
+    if kept:
+        raise NoBackupError(f"{kept[0].place} has log of this database, but no backup that it belongs to")
+    return None
+
+
 def base_of(kept: Iterable[Kept], goal: Goal) -> Kept:
     """Return the backup from which a goal is reached soonest. Raises NoBackupError."""
     found = [each for each in kept if each.full and each.history == goal.history]

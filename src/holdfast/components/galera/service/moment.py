@@ -10,7 +10,7 @@ import time
 from datetime import UTC, datetime
 from typing import Any
 
-from .facts import Facts, facts_for_root
+from .facts import SEED, Facts, facts_for_root
 from .kept import NoBackupError, history_at
 from .peers import states
 from .store import Failed, ask, everything
@@ -49,7 +49,7 @@ def note(facts: Facts, wanted: str, last: Note, history: str) -> Note:
     if wanted == "latest":
         return found | {"at": 0, "goal": {"history": history}}
     if wanted == "undo":
-        if not last:
+        if not last or last["wanted"] == SEED:
             raise Failed("nothing was restored here yet, so there is nothing to undo")
         return found | {"at": float(last["until"]), "goal": {"history": last["left"]}}
     if wanted == "before-drop":

@@ -21,7 +21,7 @@ from .archive import hand_over
 from .copies import remove, restore, stop
 from .decision import RESTORES, RUNS
 from .facts import COPIES, DATA, ENDED, RESTORE, Facts, ended_here, facts_for_root, read_json, write_json
-from .kept import Goal, NoBackupError
+from .kept import Goal, Kept, NoBackupError
 from .peers import state_of, states
 from .store import FACTS, TOOL, Failed, as_server, everything, run
 
@@ -52,11 +52,24 @@ def prepare(facts: Facts, note: Note) -> None:
     if state_of(facts, facts.own).get("role"):
         # The moment may lie in the last half minute, whose log is in no backup yet.
         hand_over(facts, note["left"], anew=True)
-    number = restore(facts, COPY, Goal(**note["goal"]), everything(facts)[0])
-    stop(COPY)
-    as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
+    number = get_data(facts, Goal(**note["goal"]), everything(facts)[0])
     mark(note, PREPARED)
     print(f"the data are there, up to transaction {number}; the database goes on until all members stop")
+
+
+def get_data(facts: Facts, goal: Goal, kept: tuple[Kept, ...]) -> int:
+    """Have the data of a moment lie beside the database; return their last transaction. Raises as `prepare`."""
+    number = restore(facts, COPY, goal, kept)
+    stop(COPY)
+    as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
+    return number
+
+
+def put_in_place(facts: Facts, note: Note) -> None:
+    """Stop this member, and give it those data instead of its own. Raises Failed."""
+    run("systemctl", "stop", UNIT)
+    in_copies(PUT_IN_PLACE)
+    write_json(ENDED, {"ended": sorted({*ended_here(facts), note["left"]})})
 
 
 def hold(facts: Facts, note: Note) -> None:
@@ -78,9 +91,7 @@ def finish(facts: Facts, note: Note) -> None:
     if is_begun(note, RESTORES):
         if serving := [name for name, each in states(facts, facts.others).items() if each.get("phase") == RUNS]:
             raise Failed(f"{', '.join(serving)} still serves: give the same command again")
-        run("systemctl", "stop", UNIT)
-        in_copies(PUT_IN_PLACE)
-        write_json(ENDED, {"ended": sorted({*ended_here(facts), note["left"]})})
+        put_in_place(facts, note)
         mark(note, RESTORED)
         run("systemctl", "start", "--no-block", UNIT)
     try:

@@ -2,7 +2,7 @@
 """Run the server: galera-tool run FACTS
 
 It finds out how new this host's data are, waits until the cluster runs or this member may start it, and becomes the
-server then.
+server then. A database with backups never starts empty unless `seed.py`, or a person, says that it is a new one.
 """
 
 import os
@@ -13,8 +13,21 @@ import time
 from dataclasses import replace
 from typing import Any, NoReturn
 
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, decide, ended_by, read_note
-from .facts import DATA, FORCED, RESTORE, Facts, ended_here, read_facts, read_json, write_json
+from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_note
+from .facts import (
+    DATA,
+    EMPTY,
+    FORCED,
+    RESTORE,
+    SEED,
+    SEED_NOTE,
+    SEED_WANTED,
+    Facts,
+    ended_here,
+    read_facts,
+    read_json,
+    write_json,
+)
 from .peers import answer_of, state_from, states
 from .roles import WRITER
 
@@ -43,7 +56,9 @@ def main(facts: Facts) -> None:
     """Become the server, with the options that the decision asks for."""
     failed = failed_starts(read_json(facts.starting), time.monotonic())
     write_json(facts.starting, {"phase": BUSY, "why": starting_words(failed)})
-    FORCED.unlink(missing_ok=True)
+    # What was said for an earlier start does not hold for this one.
+    for path in (FORCED, EMPTY, SEED_WANTED):
+        path.unlink(missing_ok=True)
     wait_for_data(facts)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
@@ -62,7 +77,10 @@ def main(facts: Facts) -> None:
 
 def wait_for_data(facts: Facts) -> None:
     """Wait while this member gets the data of an earlier moment; the others wait for it."""
-    while read_json(RESTORE).get("phase") == RESTORES:
+    while (note := read_json(RESTORE)).get("phase") == RESTORES:
+        if note["wanted"] == SEED:
+            # No operator may be there to go on with it after a power cut.
+            SEED_WANTED.touch()
         write_json(facts.starting, {"phase": RESTORES, "why": "gets the data of an earlier moment"})
         time.sleep(PAUSE_S)
 
@@ -107,6 +125,13 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
         answers = {name: answer_of(state) for name, state in found.items()}
         answers[facts.own] = own = replace(own, without=without)
         decision = decide(facts.own, facts.members, answers)
+        seeding = {}
+        if decision.act == "start" and own.is_empty and facts.store and not EMPTY.exists():
+            SEED_WANTED.touch()
+            seeding = {SEED: read_json(SEED_NOTE)}
+            decision = Decision("wait", seed_words(seeding[SEED], facts.own))
+        else:
+            SEED_WANTED.unlink(missing_ok=True)
         if decision.why != said or time.monotonic() - said_s > REMIND_S:
             print(f"{decision.act}: {decision.why}", flush=True)
             said, said_s = decision.why, time.monotonic()
@@ -120,8 +145,16 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
             forced = any(each.without for each in answers.values())
             allow_start(anew=forced)
             return ["--wsrep-new-cluster", *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
-        write_json(facts.starting, state_from(replace(own, why=decision.why)))
+        write_json(facts.starting, state_from(replace(own, why=decision.why)) | seeding)
         time.sleep(PAUSE_S)
+
+
+def seed_words(note: dict[str, Any], host: str) -> str:
+    """Say what a member waits for that is to start a cluster without data. ``note``: that of `seed.py`."""
+    if "failed" in note:
+        way = f"to give its backups up and start empty, run this on {host}: touch {EMPTY}"
+        return f"the database has no data yet: {note['failed']}; {way}"
+    return f"restores {note['restores']}" if note else "has no data, and asks whether there are backups"
 
 
 def donors(found: dict[str, dict[str, object]]) -> list[str]:

@@ -1,0 +1,264 @@
+"""All servers are lost, and there is no PostgreSQL: the state, the database and the files come from the storage."""
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+
+from holdfast.components.galera import names
+from holdfast.components.galera.readings import read_member
+from holdfast.components.galera.service import facts, run
+from holdfast.components.galera.service.decision import READY, Answer
+from holdfast.components.galera.service.kept import NoBackupError, last_backup
+from holdfast.components.restic.build import KNOWN
+from holdfast.components.restic.readings import STATE_LATE_S, read_files
+from holdfast.components.restic.service import notes, places, restoring, state
+from holdfast.components.restic.service.backups import back_up
+from holdfast.components.restic.state import STATE
+from holdfast.model.backup import FETCHED_IN
+from holdfast.model.member import Member
+from holdfast.model.parts import Step, put_values
+from holdfast.model.watch import Output, Reading, State
+from lab.storage import sftp_storage
+from test_files import design, settings
+from test_galera_backups import full, log
+
+TEXT = """\
+name: blog
+hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
+layers:
+  app: {source: app, command: app, files: [uploads]}
+  uploads: {kind: files}
+  database: {engine: galera}
+  backup: {to: [{hosts: [c]}, PLACES]}
+"""
+SFTP = '{sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}}'
+S3 = '{s3: {endpoint: "store:9000", bucket: blog, access_key: me, secret_key: s}}'
+BLOG = TEXT.replace("PLACES", f"{SFTP}, {S3}")
+WITH_RESTIC = pytest.mark.skipif(not shutil.which("restic"), reason="no restic on this computer")
+
+
+# The design
+
+
+def test_the_state_is_fetched_from_where_one_host_sends_it() -> None:
+    made = design(BLOG)
+    sent = {host: [each["state"] for each in settings(made, host)["places"] if "state" in each] for host in "abc"}
+    assert sent == {
+        "a": [],
+        "b": [],
+        "c": ["sftp://me@box:23//b/blog/sealed", "s3:https://store:9000/blog/blog/sealed"],
+    }
+    for copy, repository in zip(made.state_copies(), sent["c"], strict=True):
+        assert repository in copy.files[copy.argv[-1]]
+
+
+def test_no_copy_of_the_state_is_promised_that_nobody_makes() -> None:
+    nothing = BLOG.replace(", files: [uploads]}\n  uploads: {kind: files}\n  database: {engine: galera}", "}")
+    assert design(nothing).state_copies() == ()
+
+
+def test_the_store_is_there_before_the_database_asks_it_and_both_before_the_application() -> None:
+    at = {name: number for number, names in enumerate(design(BLOG).stages) for name in names}
+    assert at["restic"] < at["galera"] < at["app"]
+
+
+def test_programs_and_design_mean_the_same_files() -> None:
+    assert tuple(map(str, (facts.SEED_WANTED, facts.SEEDED, state.STATE))) == (names.SEED_WANTED, names.SEEDED, STATE)
+
+
+@pytest.mark.parametrize(
+    ("age_s", "note", "expected", "fact"),
+    [
+        (9000, {"version": 1000.5}, State.OK, "sent"),
+        (5, {"version": 900.0}, State.OK, "not sent yet"),
+        (5, {"version": 900.0, "why": "Access Denied"}, State.DEGRADED, "not sent yet"),
+        (STATE_LATE_S + 1, {"version": 900.0}, State.DEGRADED, "not sent yet"),
+        (STATE_LATE_S + 1, {}, State.DEGRADED, "not sent yet"),
+    ],
+)
+def test_status_notices_a_storage_without_the_state(age_s: int, note: object, expected: State, fact: str) -> None:
+    answer = {"now": 1000 + age_s, "note": {}, "checks": {}, "changed": 1000, "sent": {"s3:blog": note}}
+    found = read_files(Output(0, json.dumps(answer)), saves=False, storages=("s3:blog",))
+    assert (found.state, found.facts["state"]) == (expected, fact)
+
+
+# The database
+
+
+def test_a_cluster_without_data_goes_on_with_the_newest_backup_of_any_place_and_history() -> None:
+    kept = (full(100, 5), full(300, 2, "two", "far"), full(200, 9), log(9, 20, 400))
+    assert last_backup(kept, {"dead": "dead does not answer"}) == kept[1]
+
+
+def test_a_database_is_new_only_if_every_place_says_that_it_has_nothing() -> None:
+    assert last_backup((), {}) is None
+    with pytest.raises(NoBackupError, match="nobody knows whether there are backups: far does not answer"):
+        last_backup((), {"far": "far does not answer"})
+    with pytest.raises(NoBackupError, match="no backup that it belongs to"):
+        last_backup((log(0, 5, 100),), {})
+
+
+class WaitsError(Exception):
+    """A member has decided to wait."""
+
+
+@pytest.fixture
+def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
+    """The only member of a database with backups, whose first pause ends the test's call."""
+
+    def pause(_seconds: float) -> None:
+        raise WaitsError
+
+    for name in ("DATA", "FORCED", "EMPTY", "SEED_WANTED", "SEED_NOTE"):
+        monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
+    monkeypatch.setattr("time.sleep", pause)
+    told = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
+    known: dict[str, Any] = told | {
+        "own": "a",
+        "members": {"a": ""},
+        "store": "x",
+        "starting": f"{tmp_path}/starting",
+    }
+    return facts.Facts(**known)
+
+
+def waiting(member: facts.Facts) -> Reading:
+    with pytest.raises(WaitsError):
+        run.wait_for_turn(member, Answer(READY))
+    return read_member(Output(0, Path(member.starting).read_text()))
+
+
+def test_a_member_without_data_starts_no_cluster_until_it_is_known_to_be_new(
+    alone: facts.Facts, tmp_path: Path
+) -> None:
+    assert waiting(alone).state is State.STARTING
+    (tmp_path / "SEED_NOTE").write_text('{"restores": "the backup of noon"}')
+    assert waiting(alone).lasting
+    (tmp_path / "SEED_NOTE").write_text('{"failed": "far does not answer"}')
+    assert (waiting(alone).state, "far does not answer" in waiting(alone).reason) == (State.DOWN, True)
+    (tmp_path / "SEED_WANTED").rename(tmp_path / "EMPTY")
+    assert run.wait_for_turn(alone, Answer(READY)) == ["--wsrep-new-cluster"]
+
+
+def test_a_member_with_data_or_without_backups_asks_nobody(alone: facts.Facts, tmp_path: Path) -> None:
+    (tmp_path / "SEED_WANTED").touch()
+    assert run.wait_for_turn(alone, Answer(READY, "one", 7)) == ["--wsrep-new-cluster"]
+    assert not (tmp_path / "SEED_WANTED").exists()
+    assert run.wait_for_turn(replace(alone, store=""), Answer(READY)) == ["--wsrep-new-cluster"]
+
+
+# With the real engine, and a real storage
+
+
+@pytest.fixture
+def silent() -> Event:
+    return Event()
+
+
+@pytest.fixture
+def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> Iterator[str]:
+    """This computer as the host that looks after a storage, and has two folders; yields the cluster file."""
+    with sftp_storage("127.0.0.1", tmp_path / "storage", tmp_path, silent) as place:
+        text = TEXT.replace("{hosts: [c]}, PLACES", place)
+        told = json.dumps(settings(design(text), "c")).replace("/etc/restic/1.", f"{tmp_path}/storage.")
+        own = {"folders": [f"{tmp_path}/uploads", f"{tmp_path}/invoices"], "user": "app-of-a-test"}
+        known = json.loads(put_values(told, {}).replace("storage.known_hosts", "storage.hosts"))
+        (tmp_path / "SETTINGS").write_text(json.dumps(known | {"applications": {"app": own}}))
+        (tmp_path / "storage.key").chmod(0o600)
+        (tmp_path / "KEY").write_text("the key of the backups")
+        paths = {notes: "SETTINGS ROOT LOCK KNOWN", places: "KEY CACHE", state: "STATE SENT"}
+        for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
+            monkeypatch.setattr(module, name, tmp_path / name)
+        monkeypatch.setattr(restoring, "SILENT_S", 0)
+        monkeypatch.setattr(restoring, "soon", lambda: None)
+        places.restic(known["places"][0], "init")
+        yield text
+
+
+def write(folder: Path, **contents: str) -> None:
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    for name, text in contents.items():
+        (folder / name).write_text(text)
+
+
+def read(folder: Path) -> dict[str, str]:
+    return {path.name: path.read_text() for path in folder.iterdir()}
+
+
+def fetched(text: str, folder: Path) -> dict[str, str]:
+    """Do what `join` has an empty server do."""
+    (copy,) = design(text).state_copies()
+    here = folder / "fetched"
+    write(here)
+    (here / "state").mkdir()
+    values = {"backup/1/key": "storage.key", "backup/1/known_hosts": "storage.hosts"}
+    for path, content in copy.files.items():
+        filled = put_values(content, {name: (folder / file).read_text() for name, file in values.items()})
+        (here / Path(path).name).write_text(filled.replace(FETCHED_IN, str(here)).replace(STATE, f"{folder}/STATE"))
+        (here / Path(path).name).chmod(0o600)
+    subprocess.run(["sh", str(here / "fetch")], check=True, capture_output=True)
+    return read(here / "state")
+
+
+@WITH_RESTIC
+def test_the_newest_state_comes_back_without_the_key_of_the_backups(
+    server: str, tmp_path: Path, silent: Event
+) -> None:
+    def change(**contents: str) -> dict[str, Any]:
+        write(tmp_path / "STATE", **contents)
+        (tmp_path / "STATE/link").symlink_to(tmp_path / "KEY")
+        state.send_state()
+        (found,) = notes.noted(tmp_path / "SENT").values()
+        return dict(found)
+
+    assert fetched(server, tmp_path) == {}
+    change(current="first", old="a release")
+    assert "why" not in change(current="second", new="another")
+    assert len(list((tmp_path / "storage/backups/blog/sealed/snapshots").iterdir())) == 1
+    (tmp_path / "KEY").write_text("that of a cluster which was set up without join")
+    assert "wrong password" in change(current="knows nothing of these backups")["why"]
+    assert fetched(server, tmp_path) == {"current": "second", "new": "another"}
+    silent.set()
+    with pytest.raises(subprocess.CalledProcessError):
+        fetched(server, tmp_path)
+
+
+@WITH_RESTIC
+@pytest.mark.usefixtures("server")
+def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_is_silent(
+    tmp_path: Path, silent: Event
+) -> None:
+    uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
+    write(uploads, picture="old")
+    write(invoices, first="1", second="2")
+    assert back_up("app", notes.settings()["places"]) == {}
+    write(uploads, picture="of the other hosts")
+    write(invoices)
+    silent.set()
+    with pytest.raises(places.Failed, match="nobody knows whether app has files"):
+        restoring.first("app")
+    assert not notes.is_known("app")
+    silent.clear()
+    # As after a restore that was cut off.
+    notes.mark("app", str(invoices))
+    write(invoices, first="")
+    assert is_due(tmp_path)
+    restoring.first("app")
+    assert (read(uploads), read(invoices)) == ({"picture": "of the other hosts"}, {"first": "1", "second": "2"})
+    assert not is_due(tmp_path)
+
+
+def is_due(folder: Path) -> bool:
+    """Tell whether `apply` would bring the files back."""
+    (step,) = (part for part in design(BLOG).parts[Member("restic", "a")] if isinstance(part, Step))
+    argv = [word.replace(KNOWN, f"{folder}/KNOWN") for word in step.unless]
+    return subprocess.run(argv, check=False).returncode != os.EX_OK
