@@ -9,10 +9,11 @@ import os
 import stat
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 
 from .facts import INTERNAL
@@ -24,6 +25,8 @@ HEAL = "glusterfs.heal-sbrain"
 LACKS_CONTENTS = bytes.fromhex("000000010000000000000000")
 # Longer than the kernel remembers what it was told of a file.
 PAUSE_S = 1.5
+# A small file costs round trips, not work: so many are read at once, of so many at a time.
+READERS, BATCH = 8, 256
 # How often a file is healed in vain, and how often it may have changed again, before it is given up.
 ATTEMPTS, CHANGES = 3, 5
 
@@ -105,19 +108,16 @@ def heal(mounts: Mounts, path: Path, wrong: Iterable[str]) -> None:
 def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
     """Return what differs among these paths and below them."""
     found, left = dict[Path, Versions](), list(paths)
-    listed = lru_cache(maxsize=64)(_names)
-    while left:
-        path = left.pop()
-        there = {copy: path.name in listed(top / path.parent) for copy, top in mounts.copies.items()}
-        if all(there.values()):
-            versions = _versions(mounts, path)
-        else:
-            versions = {copy: PRESENT if has else MISSING for copy, has in there.items()}
-        distinct = set(versions.values())
-        if distinct == {DIRECTORY}:
-            left += children(mounts, path)
-        elif len(distinct) > 1 or distinct.pop().kind == "unreadable":
-            found[path] = versions
+    look = partial(_versions, mounts, lru_cache(maxsize=64)(_names))
+    with ThreadPoolExecutor(READERS) as pool:
+        while left:
+            batch, left = left[-BATCH:], left[:-BATCH]
+            for path, versions in zip(batch, pool.map(look, batch), strict=True):
+                distinct = set(versions.values())
+                if distinct == {DIRECTORY}:
+                    left += children(mounts, path)
+                elif len(distinct) > 1 or distinct.pop().kind == "unreadable":
+                    found[path] = versions
     return found
 
 
@@ -136,7 +136,10 @@ def _names(folder: Path) -> frozenset[str]:
         raise
 
 
-def _versions(mounts: Mounts, path: Path) -> Versions:
+def _versions(mounts: Mounts, listed: Callable[[Path], frozenset[str]], path: Path) -> Versions:
+    there = {copy: path.name in listed(top / path.parent) for copy, top in mounts.copies.items()}
+    if not all(there.values()):
+        return {copy: PRESENT if has else MISSING for copy, has in there.items()}
     # All copies first: a file whose creation was cut off has no id yet, and must get the same one on each.
     whole = _version(mounts.volume / path, read=False)
     if whole.kind in ("missing", "unreadable"):

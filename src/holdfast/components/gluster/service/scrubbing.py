@@ -28,7 +28,8 @@ NAMED = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
 # It heals what it is asked to, and nothing on the side: that would go unreported.
 HEALER = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
-MOUNT_S = 60.0
+CLIENT = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
+COMMAND_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +53,7 @@ def request(cause: str) -> None:
     if len(facts().servers) > 1:
         if cause == UNCLEAN or not DUE.exists():
             files.replace(DUE, cause)
-        subprocess.run(["systemctl", "start", "--no-block", UNIT], check=False, timeout=MOUNT_S)
+        subprocess.run(["systemctl", "start", "--no-block", UNIT], check=False, timeout=COMMAND_S)
 
 
 def is_due() -> bool:
@@ -107,32 +108,40 @@ def _all_are_there() -> bool:
 @contextmanager
 def _mounted() -> Iterator[comparison.Mounts]:
     """Mount each copy and the volume, from the parts of the configuration that the engine gives its clients."""
-    volume = facts().volume
-    parts = list(TRANSLATOR.finditer((STATE / "vols" / volume / f"{volume}.tcp-fuse.vol").read_text()))
+    known = facts()
+    parts = list(TRANSLATOR.finditer((STATE / "vols" / known.volume / f"{known.volume}.tcp-fuse.vol").read_text()))
     clients = {each[1]: each[0] for each in parts if each[2] == "protocol/client"}
     replication = next(each for each in parts if each[2] == "cluster/replicate")
-    options = [f"--xlator-option={replication[1]}.{each}" for each in HEALER]
+    healer = [f"--xlator-option={replication[1]}.{each}" for each in HEALER]
     with ExitStack() as stack:
-        copies = {name: stack.enter_context(_mount(text)) for name, text in clients.items()}
-        whole = stack.enter_context(_mount("".join((*clients.values(), replication[0])), *options))
-        yield comparison.Mounts(copies, whole)
+
+        def remote(configuration: str, *options: str) -> Path:
+            with tempfile.NamedTemporaryFile("w", buffering=1) as file:
+                file.write(configuration)
+                return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
+
+        own = stack.enter_context(_mount("mount", "--bind", known.copy))
+        copies = {
+            name: own if f"remote-host {known.own}\n" in text else remote(text) for name, text in clients.items()
+        }
+        yield comparison.Mounts(copies, remote("".join((*clients.values(), replication[0])), *healer))
 
 
 @contextmanager
-def _mount(configuration: str, *options: str) -> Iterator[Path]:
-    def run(*argv: str) -> None:
-        try:
-            subprocess.run(argv, check=True, timeout=MOUNT_S)
-        except subprocess.SubprocessError as error:
-            raise Failed(f"the copies cannot be compared: {error}") from None
-
+def _mount(*command: str) -> Iterator[Path]:
+    """Mount something in a new place, which the command gets as its last word. No link is followed there."""
     # Never a TemporaryDirectory: if it were still mounted, its removal would delete the uploads.
-    place = tempfile.mkdtemp()
-    with tempfile.NamedTemporaryFile("w", buffering=1) as file, ExitStack() as stack:
-        stack.callback(Path(place).rmdir)
-        file.write(configuration)
-        log = ("--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
-        run("glusterfs", f"--volfile={file.name}", "--fopen-keep-cache=off", *log, *options, place)
-        stack.callback(run, "umount", "--lazy", place)
-        run("mount", "-o", "remount,bind,nosymfollow,nodev,nosuid,noexec", place)
-        yield Path(place)
+    place = Path(tempfile.mkdtemp())
+    with ExitStack() as stack:
+        stack.callback(place.rmdir)
+        _run(*command, place)
+        stack.callback(_run, "umount", "--lazy", place)
+        _run("mount", "-o", "remount,bind,nosymfollow,nodev,nosuid,noexec", place)
+        yield place
+
+
+def _run(*argv: str | Path) -> None:
+    try:
+        subprocess.run(argv, check=True, timeout=COMMAND_S)
+    except subprocess.SubprocessError as error:
+        raise Failed(f"the copies cannot be compared: {error}") from None
