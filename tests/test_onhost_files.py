@@ -30,7 +30,7 @@ from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
 
 ME, MINE = os.geteuid(), os.getegid()
 AS_ROOT = pytest.mark.skipif(ME != 0, reason="only root can make devices and give files away")
-READERS = {"opened", "status", "is_file", "is_folder", "reading", "digest_of", "link_mark"}
+READERS = {"opened", "status", "is_file", "is_folder", "reading", "digest_of", "link_mark", "flush"}
 # For the operator's side, where it unpacks into a directory that it has just made.
 ELSEWHERE = {"extract_here"}
 
@@ -80,7 +80,7 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "remove_empty": files.remove_empty,
     "move": lambda place: files.move(a_source(place), place),
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
-    "flush": files.flush,
+    "discard": files.discard,
     "scratch": lambda place: entered(files.scratch(place)),
     "drafted": lambda place: entered(files.drafted(place)),
     "give": lambda place: archives.give(place, ME + 1 if ME == 0 else ME),

@@ -1,9 +1,13 @@
 """Programs for servers start where they lie: beside each other, with Python's standard library and nothing else."""
 
+import ast
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
+
+import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -76,3 +80,47 @@ def test_every_program_finds_what_it_imports(tmp_path: Path) -> None:
     argv = [sys.executable, "-S", "-W", "error", "-c", LOAD, str(tmp_path), *names]
     done = subprocess.run(argv, capture_output=True, text=True, env={"PATH": os.environ["PATH"]}, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
+
+
+SITES = """\
+name: shop
+sites: {north: {}, south: {standby: true}}
+hosts:
+  a: {address: 10.5.0.1, site: north}
+  z: {address: 10.6.0.1, site: south}
+layers:
+  edge: {}
+  app: {source: app, command: python3 main.py}
+  database: {}
+"""
+# The fewest programs beside each other, and those that `TEXT` has not.
+OTHERS = {
+    "small": "name: s\nhosts: {a: 10.5.0.1}\nlayers: {edge: {}, app: {source: app, command: python3 main.py}}",
+    "sites": SITES,
+    "mariadb": TEXT.replace("{early_failover: true}", "{engine: galera}", 1).replace("  newsdb", "  # newsdb"),
+}
+
+
+def imported(text: str) -> list[set[str]]:
+    """Return for each import of a module of Holdfast the files of which one must be there."""
+    nodes = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
+    ours = [(str(node.module).replace(".", "/"), each.name) for node in nodes for each in node.names]
+    return [{f"{module}.py", f"{module}/{name}.py"} for module, name in ours if module.startswith("holdfast/")]
+
+
+@pytest.mark.parametrize("text", [TEXT, *OTHERS.values()], ids=["all", *OTHERS])
+def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> None:
+    whole = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    for host in whole.spec.hosts:
+        there = {p.path: p for member in whole.on(host.name) for p in whole.parts[member] if isinstance(p, File)}
+        assert there[f"{LIBRARY}/holdfast/host/files.py"].early, "a timer may start a program as soon as it is there"
+        everything = "\n".join(each.content for each in there.values())
+        for path, file in there.items():
+            is_script = file.content.startswith("#!/usr/bin/python3")
+            needed = imported(file.content) if is_script or path.endswith(".py") else []
+            assert all(any(f"{LIBRARY}/{each}" in there for each in one) for one in needed), path
+            if needed and is_script:
+                # It finds them beside itself, unless Python is told not to look there.
+                assert str(Path(path).parent) == LIBRARY
+                assert not re.match(r"#!\S+ -\w*[IP]", file.content), path
+                assert not re.search(rf"python3 (-\w+ )*-\w*[IP]\w* (-\w+ )*{path}\s", everything), path

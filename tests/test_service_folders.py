@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +13,7 @@ from holdfast.components.postgres.service import copy as copies
 from holdfast.components.prometheus.service import members
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.places import Failed
+from holdfast.host import files
 from test_onhost_files import let_everybody_in
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
@@ -36,14 +36,14 @@ def secret(own: Path) -> tuple[list[str], str, int]:
 
 
 def test_figures_are_written_through_no_link(own: Path) -> None:
-    before = secret(own)
+    before, probes = secret(own), own.parent / "probes.json"
+    probes.write_text("[]")
     (own / "members.prom").symlink_to("../etc/shadow")
-    members.replace(own / "members.prom", "up 1\n")
-    assert (own / "members.prom").read_text() == "up 1\n"
-    assert [each.name for each in own.iterdir()] == ["members.prom"]
+    members.main(str(probes), str(own / "members.prom"))
+    assert not (own / "members.prom").is_symlink()
     (own / "node").symlink_to("../etc")
-    with pytest.raises(NotADirectoryError):
-        members.replace(own / "node/members.prom", "up 1\n")
+    with pytest.raises(files.Refused):
+        members.main(str(probes), str(own / "node/members.prom"))
     assert secret(own) == before
 
 
@@ -61,16 +61,17 @@ def test_the_reserve_of_a_disk_takes_no_place_of_a_file(own: Path, monkeypatch: 
 @AS_ROOT
 def test_a_certificate_is_given_away_by_no_name(own: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whoever owns the folder exchanges the fresh file while it is being written."""
-    before, make = secret(own), tempfile.mkstemp
+    before, give = secret(own), os.fchown
 
-    def exchanged(**words: Any) -> tuple[int, str]:
-        handle, name = make(**words)
-        Path(name).unlink()
-        Path(name).symlink_to("../etc/shadow")
-        return handle, name
+    def exchanged(*words: Any) -> None:
+        (draft,) = own.iterdir()
+        draft.unlink()
+        draft.symlink_to("../etc/shadow")
+        give(*words)
 
-    monkeypatch.setattr(tempfile, "mkstemp", exchanged)
+    monkeypatch.setattr(os, "fchown", exchanged)
     renew.replace(own / "host.pem", "key", "nobody", "nogroup")
+    assert (own / "host.pem").is_symlink()
     assert secret(own) == before
 
 

@@ -1,9 +1,28 @@
 """The house rules of the ground floor, `host/`: what it needs, and what nobody else may do."""
 
+import ast
+import re
 import sys
+from pathlib import Path
 
 import house
-from test_tidy import must_be_empty
+from test_tidy import core_files, must_be_empty, texts_of
+
+# Who renames by itself, each with its reason.
+RENAMES_ITSELF = {
+    "host/files.py": "the one way",
+    "model/templates.py": "a cache that checks what it reads, of a part that may not import `host`",
+    "runner/onhost/switch.py": "a program that has nothing of ours beside it, in a folder on tmpfs",
+    "components/base/service/put_aside.py": "damaged data, perhaps to another disk; what comes back goes again",
+    "components/restic/service/restoring.py": "thousands of files, perhaps to another disk, flushed once at the end",
+    "lab/": "machines that are thrown away",
+}
+# Shell that moves files and need not flush them.
+MOVES_UNFLUSHED = {
+    "components/base/templates/probe.sh.j2": "an answer that is kept on tmpfs",
+    "components/pki/templates/probe.sh.j2": "an answer that is kept on tmpfs",
+    "components/pgbackrest/faults.py": "a drill's own damage",
+}
 
 
 def test_the_ground_floor_needs_the_standard_library_only() -> None:
@@ -15,4 +34,44 @@ def test_the_ground_floor_needs_the_standard_library_only() -> None:
             if each.target.split(".")[0] not in sys.stdlib_module_names and house.layer(each.target) != "host"
         ),
         "it runs on servers that have nothing but Python",
+    )
+
+
+def is_among(path: Path, names: dict[str, str]) -> bool:
+    return path.relative_to(house.SRC).as_posix().startswith(tuple(names))
+
+
+def renames(node: ast.AST) -> bool:
+    if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+        return False
+    if ast.unparse(node.func) in ("os.replace", "os.renames", "shutil.move"):
+        return True
+    # The `replace` of a path has one argument, that of a text two, that of a moment only named ones.
+    return node.func.attr == "rename" or (node.func.attr == "replace" and len(node.args) == 1 and not node.keywords)
+
+
+def test_nobody_else_renames_a_file_into_place() -> None:
+    must_be_empty(
+        (
+            f"{house.name(path)}:{node.lineno}"
+            for path in house.modules().values()
+            if not is_among(path, RENAMES_ITSELF)
+            for node in house.nodes(path)
+            if isinstance(node, ast.Call) and renames(node)
+        ),
+        "a rename may reach the disk before the data, or never: use replace, move or link of holdfast.host.files",
+    )
+
+
+def test_shell_that_moves_files_flushes_them() -> None:
+    def says(path: Path, command: str) -> bool:
+        return any(re.search(rf"(^|\s){command} [-\w\"{{]", text) for _, text in texts_of(path))
+
+    must_be_empty(
+        (
+            house.name(path)
+            for path in core_files()
+            if says(path, "mv") and not says(path, "sync") and not is_among(path, MOVES_UNFLUSHED)
+        ),
+        "mv flushes nothing: sync the file before it, and the folder after it",
     )

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from holdfast.audit.tracker import Hole, read_exploited, read_holes
+from holdfast.host import files
 from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
@@ -72,9 +73,7 @@ async def fetch(folder: Path) -> dict[str, str]:
             continue
         finally:
             await door.close()
-        draft = folder / f"{name}.new"
-        draft.write_bytes(answer.body)
-        draft.replace(folder / name)
+        files.replace(folder.resolve() / name, answer.body)
     return failed
 
 

@@ -48,8 +48,8 @@ def audit(
     with recorded(file, "audit", design.digest) as run:
         found = compared(asyncio.run(_audit(cluster, lists)), former)
         run.write(RESULT, found.as_json())
-        (run.folder / "report.md").write_text(audit_markdown(found))
-        (run.folder / "report.html").write_text(audit_page(found))
+        run.write_text("report.md", audit_markdown(found))
+        run.write_text("report.html", audit_page(found))
     emit(output, found.as_json(), audit_lines(found))
     say(f"the report: {run.folder}/report.html (also report.md, {RESULT})")
     raise typer.Exit(_exit_code(found))

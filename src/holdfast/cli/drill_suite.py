@@ -26,6 +26,7 @@ from holdfast.drills.judgement import record_of
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, other_seed
+from holdfast.host import files
 from holdfast.model.errors import Exit, UsageError
 from holdfast.runner.runs import RESULTS, Run
 from holdfast.runner.site import RunError
@@ -133,7 +134,7 @@ def _now() -> str:
 
 def _keep(folder: Path, record: DrillRecord, journals: Mapping[str, str]) -> None:
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (folder / "record.json").write_text(json.dumps(as_json(record), indent=1) + "\n")
+    files.replace(folder.resolve() / "record.json", json.dumps(as_json(record), indent=1) + "\n")
     (folder / "journals").mkdir(exist_ok=True)
     for member, text in journals.items():
         (folder / "journals" / f"{member}.log").write_text(text)
@@ -189,7 +190,7 @@ LIMITS = (
 def _write_proof(folder: Run, proof: Proof) -> None:
     folder.write(RESULTS["prove"], as_json(proof))
     for name, text in (("report.md", markdown(proof)), ("report.html", html(proof)), ("junit.xml", junit(proof))):
-        (folder.folder / name).write_text(text)
+        folder.write_text(name, text)
 
 
 def exit_code(verdict: Verdict) -> Exit:

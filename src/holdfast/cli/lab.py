@@ -12,6 +12,7 @@ from holdfast.cli.terminal import Format, OutputOption, emit, say, under_way
 from holdfast.design.design import Design, plain
 from holdfast.design.lab_copy import HEADING, rewritten
 from holdfast.design.load import cluster_text
+from holdfast.host import files
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.lab.owner import lab_name
 from holdfast.model.errors import UsageError
@@ -110,8 +111,7 @@ def new_lab(file: Path, design: Design, bare: bool = False) -> Lab:
     if not path.exists():
         private_folder(path.parent)
         key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
-        path.touch(mode=0o600)
-        path.write_bytes(key.export_private_key("openssh"))
+        files.replace(path.resolve(), key.export_private_key("openssh"), 0o600)
     return lab_of(file, design, bare)
 
 

@@ -33,6 +33,8 @@ LINKS_MAX = 40
 DRAFT = re.compile(r"\.holdfast-[0-9a-f]{12}")
 # A draft of this age was left by a crash; a younger one may belong to another writer.
 ABANDONED_S = 24 * 3600
+# Where packages, users and units are written; each may be a file system of its own.
+SYSTEM = tuple(map(Path, ("/boot", "/etc", "/usr", "/usr/local", "/var/cache", "/var/lib")))
 # The operator's computer may have no O_PATH.
 _HANDLE = getattr(os, "O_PATH", os.O_RDONLY | os.O_NONBLOCK)
 _NEW = os.O_RDWR | os.O_CREAT | os.O_EXCL
@@ -224,6 +226,12 @@ def remove(path: Path) -> None:
         _flush_names(folder)
 
 
+def discard(path: Path) -> None:
+    """Remove as `remove` does, but flush nothing: for thousands of files that may well come back."""
+    with suppress(FileNotFoundError, NotADirectoryError), opened(path.parent) as folder:
+        _remove(folder, path.name)
+
+
 def remove_empty(folder: Path) -> None:
     """Remove a directory if nothing is in it."""
     with suppress(FileNotFoundError), opened(folder.parent) as parent, suppress(OSError):
@@ -234,14 +242,25 @@ def remove_empty(folder: Path) -> None:
 def move(path: Path, target: Path) -> None:
     """Rename a file or directory on its disk, after all in it was flushed. A file or empty directory there goes."""
     with opened(path.parent) as folder, opened(target.parent) as other:
-        _flush_disk(folder)
+        if stat.S_ISREG(os.stat(path.name, dir_fd=folder, follow_symlinks=False).st_mode):
+            with os.fdopen(os.open(path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)) as file:
+                os.fsync(file.fileno())
+        else:
+            _flush_disk(folder)
         _rename(folder, path.name, other, target.name)
 
 
-def flush(folder: Path) -> None:
-    """Flush the file system that a directory is on: for what other programs wrote, before a note says it is there."""
-    with opened(folder) as found:
-        _flush_disk(found)
+def flush(*folders: Path) -> None:
+    """Flush the file systems that directories are on: what other programs wrote, before a note says it is there.
+
+    Links are followed, as nothing changes by it.
+    """
+    for folder in {each.stat().st_dev: each for each in folders if each.is_dir()}.values():
+        found = os.open(folder, _HANDLE | os.O_DIRECTORY)
+        try:
+            _flush_disk(found)
+        finally:
+            os.close(found)
 
 
 @contextmanager

@@ -45,8 +45,10 @@ mkdir "$new"
 trap 'rm -rf "$new"' EXIT
 tar -xof - -C "$new"
 rm "$new/{_LAST}"
+sync -f .
 find . -mindepth 1 -maxdepth 1 ! -name "$new" ! -name .released -exec rm -rf {{}} +
 find "$new" -mindepth 1 -maxdepth 1 -exec mv {{}} . \\;
+sync -f .
 {_COUNT}"""
 
 

@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
 from holdfast.design.load import TRIED, release_file
+from holdfast.host.files import move, remove, replace, scratch
 from holdfast.model.recipe import contents
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.basics import Failed
@@ -86,16 +87,14 @@ class Releases:
         """Yield a file for a content that is stored under its digest when the block has ended well."""
         path = self._path(digest)
         private_folder(path.parent)
-        fresh = path.with_suffix(".new")
-        try:
-            fresh.touch(0o600)
-            with fresh.open("wb") as file:
+        with scratch(path.parent.resolve()) as folder:
+            draft = folder / path.name
+            draft.touch(0o600)
+            with draft.open("wb") as file:
                 yield file
-            self._checksum_file(digest).unlink(missing_ok=True)
-            fresh.replace(path)
-            self.checksum(digest)
-        finally:
-            fresh.unlink(missing_ok=True)
+            remove(self._checksum_file(digest).resolve())
+            move(draft, folder.with_name(path.name))
+        self.checksum(digest)
 
     def checksum(self, digest: str) -> str:
         """Return the SHA-256 that a content's archive had when it was stored; its digest tells only its inputs."""
@@ -103,8 +102,7 @@ class Releases:
         # Earlier versions noted none.
         if not note.exists() or not note.stat().st_size:
             private_folder(note.parent)
-            note.touch(0o600)
-            note.write_text(_sha256(self._path(digest)))
+            replace(note.resolve(), _sha256(self._path(digest)), 0o600)
         return note.read_text()
 
     def packed(self, digest: str) -> Path:
@@ -166,9 +164,7 @@ class Releases:
 
     def _write(self, path: Path, known: dict[str, Any]) -> None:
         private_folder(self.folder)
-        fresh = self.folder / "new-release"
-        fresh.write_text(json.dumps(known) + "\n")
-        fresh.replace(path)
+        replace(path.resolve(), json.dumps(known) + "\n", 0o600)
 
     def drop_others(self) -> None:
         """Remove the contents of releases that are in no layer's line."""

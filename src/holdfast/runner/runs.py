@@ -13,6 +13,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model.event import Event
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 
@@ -73,10 +74,16 @@ class Run:
 
     def write(self, name: str, data: Any) -> None:
         """Write a JSON file into the folder."""
-        (self.folder / name).write_text(json.dumps(data, indent=1, sort_keys=True) + "\n")
+        self.write_text(name, json.dumps(data, indent=1, sort_keys=True) + "\n")
+
+    def write_text(self, name: str, text: str) -> None:
+        """Write a file into the folder."""
+        files.replace(self.folder.resolve() / name, text)
 
     def end(self, result: str) -> None:
-        """Write how the run ended, in words."""
+        """Write how the run ended, in words; the journal is on the disk before."""
+        with (self.folder / "journal.jsonl").open("a") as file:
+            os.fsync(file.fileno())
         self.write("result.json", {"ended": datetime.now(UTC).isoformat(timespec="milliseconds"), "result": result})
 
 

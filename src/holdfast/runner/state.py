@@ -21,6 +21,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.model.backup import STATE, StateCopy
 from holdfast.model.parts import Directory, put_values
+from holdfast.host.files import move, replace
 from holdfast.runner import agent, sealing
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.archives import extract_here
@@ -109,7 +110,7 @@ async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: st
     """
     now = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
     stamp = Stamp(read_stamp(folder).number + 1, secrets.token_hex(4), now, operator(), command)
-    (folder / STAMP).write_text(json.dumps(asdict(stamp)) + "\n")
+    replace(folder.resolve() / STAMP, json.dumps(asdict(stamp)) + "\n", 0o600)
     releases = Releases(folder)
     manifest = {digest: releases.checksum(digest) for digest in sorted(releases.there())}
     digests = {sealing.sealed_name(key, checksum): digest for digest, checksum in manifest.items()}
@@ -340,4 +341,4 @@ def _move(files: Iterable[Path], source: Path, target: Path) -> None:
         place = target / path.relative_to(source)
         private_folder(place.parent)
         path.chmod(0o600)
-        path.replace(place)
+        move(path.resolve(), place.parent.resolve() / place.name)

@@ -21,6 +21,7 @@ from holdfast.design.transition import (
     phases_of,
     sentences,
 )
+from holdfast.host import files
 from holdfast.model.spec import Host
 from holdfast.model.watch import State
 from holdfast.runner import converge, membership, removal
@@ -49,15 +50,12 @@ def read_layout(folder: Path) -> Layout | None:
 
 def write_layout(folder: Path, layout: Layout) -> None:
     """Write the layout atomically."""
-    draft = folder / f"{LAYOUT}.new"
-    draft.touch(mode=0o600)
-    draft.write_text(json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n")
-    draft.replace(folder / LAYOUT)
+    files.replace(folder.resolve() / LAYOUT, json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n", 0o600)
 
 
 def forget_layout(folder: Path) -> None:
     """Forget the servers of a cluster: none of them is left, and the next apply may name any others."""
-    (folder / LAYOUT).unlink(missing_ok=True)
+    files.remove(folder.resolve() / LAYOUT)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,8 @@
 """The vault: generated secrets and certificates, kept 0600 beside the cluster file in ``.holdfast/``."""
 
-import contextlib
 import json
-import os
 import secrets
 import string
-import tempfile
 from datetime import datetime
 from pathlib import Path
 
@@ -14,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
 from holdfast.design.load import small_text
+from holdfast.host import files
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import GIVEN, LAB_KEY, OWN_NAMES, Certificate, Secret, value
 from holdfast.model.quoting import systemd_value
@@ -221,24 +219,15 @@ class Vault:
         if not self.changed and self.path.exists():
             return
         private_folder(self.path.parent)
-        handle, name = tempfile.mkstemp(dir=self.path.parent)
-        try:
-            with os.fdopen(handle, "w") as file:
-                json.dump(self._values, file, indent=1, sort_keys=True)
-                file.flush()
-                os.fsync(handle)
-            Path(name).replace(self.path)
-        except BaseException:
-            with contextlib.suppress(OSError):
-                Path(name).unlink()
-            raise
+        files.replace(self.path.resolve(), json.dumps(self._values, indent=1, sort_keys=True), 0o600)
         self._saved = dict(self._values)
         self._export_ca()
 
     def _export_ca(self) -> None:
         # For browsers and clients: the CA's certificate is public. The first apply makes it.
         if for_people := self._values.get(f"{PEOPLE}.crt"):
-            (self.path.parent / "ca.crt").write_text(for_people + self._values.get(old(f"{PEOPLE}.crt"), ""))
+            both = for_people + self._values.get(old(f"{PEOPLE}.crt"), "")
+            files.replace(self.path.parent.resolve() / "ca.crt", both)
 
     def _provide_secret(self, secret: Secret) -> None:
         if secret.given:
@@ -292,4 +281,4 @@ def private_folder(path: Path) -> None:
     """Make a folder, and those above it that are missing, for its owner only."""
     for each in (*reversed(path.parents), path):
         if not each.exists():
-            each.mkdir(mode=0o700)
+            files.make_folder(each.resolve(), 0o700)

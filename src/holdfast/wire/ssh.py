@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model.watch import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
@@ -58,7 +59,7 @@ class KnownKeys:
 
     def _write(self, known: dict[str, str]) -> None:
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._path.write_text(json.dumps(known, indent=1, sort_keys=True) + "\n")
+        files.replace(self._path.resolve(), json.dumps(known, indent=1, sort_keys=True) + "\n")
 
     def _read(self) -> dict[str, str]:
         try:

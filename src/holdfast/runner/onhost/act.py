@@ -42,6 +42,8 @@ def answer(request: Data) -> Data:
         install(ledger, packages)
     for name, of in members:
         act_member(ledger, name, of)
+    # systemctl and useradd flush nothing of their links and renames.
+    files.flush(*files.SYSTEM)
     return {}
 
 
@@ -163,8 +165,9 @@ def make_directory(part: Data) -> None:
 
 def make_link(ledger: Data, member: str, part: Data) -> None:
     """Point a symbolic link somewhere else atomically."""
-    files.link(Path(part["path"]), part["target"])
     ledger["files"][part["path"]] = {"sha256": files.link_mark(part["target"]), "member": member}
+    write_ledger(ledger)
+    files.link(Path(part["path"]), part["target"])
     say(event="done", key=part["key"])
 
 
@@ -261,6 +264,8 @@ def do_step(part: Data) -> bool:
     if ask(part["unless"])["exit_code"] != 0:
         say(event="step", name=part["name"])
         done = run(part["argv"], part["timeout_s"])
+        # Its check may go by a name alone, and a name reaches the disk before the data.
+        files.flush(*files.SYSTEM)
         if done["exit_code"] not in (0, os.EX_TEMPFAIL):
             raise Failed(last_words(part["argv"], done))
         if words := done["stdout"].strip():
@@ -294,5 +299,6 @@ def remove(ledger: Data, paths: list[str], units: list[str]) -> None:
             ledger["files"].pop(path, None)
             say(event="done", key=f"file:{path}")
     if paths or units:
+        files.flush(*files.SYSTEM)
         write_ledger(ledger)
         run(["systemctl", "daemon-reload"])

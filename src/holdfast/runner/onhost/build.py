@@ -20,6 +20,8 @@ from typing import IO, TextIO
 from holdfast.host.files import (
     copy,
     digest_of,
+    discard,
+    flush,
     hard_link,
     is_file,
     link,
@@ -87,7 +89,7 @@ def make(request: Data, source: IO[bytes]) -> None:
         have(request["packages"])
     root = FOLDER / "server" if request["on_server"] else debian(request["packages"], request["home"])
     needed = inside(root, request["needed"]) if request["install"] else None
-    if needed and not needed.exists():
+    if needed and (unfinished(needed).exists() or not needed.exists()):
         install(root, needed, request)
     if needed and "dependencies" in request["wanted"]:
         send("dependencies", needed, ())
@@ -125,7 +127,9 @@ def debian(packages: list[str], home: str) -> Path:
             must(["umount", "--lazy", place])
         remove(old)
     if root.exists() and time.time() - root.stat().st_mtime > FRESH_S:
-        remove(root)
+        # A part of it must not pass for a fresh one.
+        move(root, root.with_suffix(".new"))
+        remove(root.with_suffix(".new"))
     if not root.exists():
         say(event="note", text=f"making a clean Debian with {', '.join(packages) or 'nothing else'} (once)")
         have(["mmdebstrap"])
@@ -154,8 +158,13 @@ def inside(root: Path, path: str) -> Path:
 
 def install(root: Path, needed: Path, request: Data) -> None:
     """Install what the application depends on, whole or not at all. Raises Failed."""
-    for old in sorted(needed.parent.glob("*"), key=lambda path: path.stat().st_mtime)[: -KEPT + 1]:
+    remove(needed)
+    for old in sorted(needed.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[: -KEPT + 1]:
+        replace(unfinished(old), "")
         remove(old)
+        remove(unfinished(old))
+    # Not made elsewhere and then moved: programs that are installed know their own path.
+    replace(unfinished(needed), "")
     try:
         make_folder(needed, 0o755, 0, 0)
         for name, text in request["inputs"].items():
@@ -165,7 +174,15 @@ def install(root: Path, needed: Path, request: Data) -> None:
         examined(needed)
     except BaseException:
         remove(needed)
+        remove(unfinished(needed))
         raise
+    flush(needed)
+    remove(unfinished(needed))
+
+
+def unfinished(folder: Path) -> Path:
+    """Return the file that is there for as long as a directory is not whole."""
+    return folder.with_name(f"{folder.name}.unfinished")
 
 
 def finish(root: Path, needed: Path | None, request: Data, source: IO[bytes]) -> None:
@@ -227,7 +244,7 @@ def take_pieces(own: Path, folder: Path) -> dict[str, Path]:
         if code := subprocess.run(argv, input=b"\0".join(map(os.fsencode, members)), check=False).returncode:
             raise Failed(f"what was built could not be bundled (exit code {code})")
         for each in members:
-            remove(own / each)
+            discard(own / each)
     return apart
 
 

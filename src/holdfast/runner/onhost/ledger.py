@@ -36,6 +36,7 @@ def read_ledger() -> Data:
         "owed": {},
         "archives": [],
         "masked": [],
+        "installing": [],
         "vault": "",
         "design": "",
         "version": "",

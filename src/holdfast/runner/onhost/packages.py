@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.runner.onhost.basics import Data, Failed, last_words, must, run, say
 from holdfast.runner.onhost.ledger import write_ledger
 from holdfast.runner.onhost.look import installed_packages
@@ -21,6 +22,7 @@ LOCKS = (
     "/var/lib/apt/lists/lock",
     "/var/cache/apt/archives/lock",
 )
+LISTS = Path("/var/lib/apt/lists")
 # A server's own first update takes minutes.
 LOCKED_MAX_S = 600.0
 LOCKED_PAUSE_S = 1.0
@@ -34,31 +36,82 @@ _INSTALL = ("-o", "APT::Cmd::Pattern-Only=true", "install", "-y", "--no-install-
 
 def install(ledger: Data, parts: list[Data]) -> None:
     """Install packages; what those marked ``masked`` bring along is kept off. Raises Failed."""
+    os.environ |= _QUIET
+    if ledger["installing"]:
+        mend(ledger)
     there = installed_packages()
-    missing = [part for part in parts if part["name"] not in there]
-    if missing:
-        os.environ |= _QUIET
-        # Another installation may have been cut off in the middle.
-        patiently(["dpkg", "--configure", "-a", "--force-confold"], 600)
-        patiently([*_APT, "update"], 300)
-        say(event="note", text=f"installing {len(missing)} packages")
-        engines = {part["name"] for part in missing if not part["masked"]}
-        add(engines)
-        guests = {part["name"] for part in missing} - engines
-        if guests:
-            # Written down before they are there: an apply may be cut off between the two.
-            ledger["masked"] = sorted({*ledger["masked"], *coming(guests)})
-            write_ledger(ledger)
-            add(guests)
+    if missing := [part for part in parts if part["name"] not in there]:
+        try:
+            install_missing(ledger, missing)
+        finally:
+            note_flushed(ledger)
     mask(ledger)
     for part in parts:
         say(event="done", key=part["key"])
 
 
+def install_missing(ledger: Data, parts: list[Data]) -> None:
+    """Install packages, each noted in the ledger before: see `mend`. Raises Failed."""
+    names = {part["name"] for part in parts}
+    note_installing(ledger, names)
+    patiently([*_APT, "update"], 300)
+    finish_interrupted()
+    say(event="note", text=f"installing {len(parts)} packages")
+    if engines := {part["name"] for part in parts if not part["masked"]}:
+        note_installing(ledger, names | coming(engines))
+        add(engines)
+    if guests := names - engines:
+        # Written down before they are there: an apply may be cut off between the two.
+        new = coming(guests)
+        ledger["masked"] = sorted({*ledger["masked"], *new})
+        note_installing(ledger, {*ledger["installing"], *new})
+        add(guests)
+
+
+def mend(ledger: Data) -> None:
+    """Repair what a power cut may have left of an installation. Raises Failed.
+
+    dpkg flushes its own record, but nobody flushes apt's lists and downloads, or what the scripts of packages write:
+    a package may count as installed and have empty files.
+    """
+    say(event="note", text="an installation of packages was cut off: it is made again")
+    patiently([*_APT, "clean"], 60)
+    for path in LISTS.glob("*_*"):
+        files.discard(path)
+    patiently([*_APT, "update"], 300)
+    finish_interrupted()
+    if again := sorted(installed_packages().intersection(ledger["installing"])):
+        patiently([*_APT, *_INSTALL, "--reinstall", "--", *again], 1200)
+    note_flushed(ledger)
+
+
+def finish_interrupted() -> None:
+    """Finish an installation that was cut off, ours or another one. Raises Failed."""
+    # It fails where something that a package depends on is not unpacked yet, or only half: that takes apt.
+    with suppress(Failed):
+        patiently(["dpkg", "--configure", "-a", "--force-confold"], 600)
+    known = must(["dpkg-query", "--show", "--showformat=${Status} ${binary:Package}\n"])
+    if re.search(r"^install \S+ (half-\w+|unpacked) ", known, re.MULTILINE):
+        # apt takes these for installed, unless it is told otherwise.
+        half = re.findall(r"^install \S+ half-installed (\S+)$", known, re.MULTILINE)
+        patiently([*_APT, *_INSTALL, "--fix-broken", "--no-remove", "--reinstall", "--", *half], 1200)
+
+
+def note_installing(ledger: Data, names: Iterable[str]) -> None:
+    """Write down which packages cannot be relied on after a power cut."""
+    ledger["installing"] = sorted(names)
+    write_ledger(ledger)
+
+
+def note_flushed(ledger: Data) -> None:
+    """Flush what was installed; from then on dpkg's word holds."""
+    files.flush(*files.SYSTEM)
+    note_installing(ledger, ())
+
+
 def add(names: Iterable[str]) -> None:
     """Install packages in one go."""
-    if chosen := sorted(names):
-        patiently([*_APT, *_INSTALL, "--", *chosen], 1200)
+    patiently([*_APT, *_INSTALL, "--", *sorted(names)], 1200)
 
 
 def coming(names: Iterable[str]) -> set[str]:

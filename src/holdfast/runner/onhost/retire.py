@@ -53,6 +53,8 @@ def stop(ledger: Data, units: list[str]) -> None:
     for name in units:
         ledger["units"].pop(name, None)
         ledger["owed"].pop(name, None)
+    # Else a unit could start at the next boot that the ledger no longer knows.
+    files.flush(Path(UNIT_FILES))
     write_ledger(ledger)
 
 

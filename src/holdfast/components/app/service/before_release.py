@@ -77,6 +77,8 @@ class File:
             flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK
             with os.fdopen(os.open(self.path, flags, 0o644), "w") as file:
                 file.write(f"{release} {time.time():.0f}\n")
+                file.flush()
+                os.fsync(file.fileno())
 
 
 @contextmanager

@@ -11,6 +11,8 @@ import pwd
 import sys
 from pathlib import Path
 
+from holdfast.host import files
+
 # Debian's sshd reads both.
 KEYS, MORE_KEYS = "authorized_keys", "authorized_keys2"
 # sshd does not read this one.
@@ -37,16 +39,11 @@ def is_settled(folder: Path, wanted: list[str]) -> bool:
 def settle(folder: Path, wanted: list[str]) -> None:
     """Let exactly the wanted keys in. A full disk or a power cut leaves the old file or the new one."""
     folder.mkdir(mode=0o700, exist_ok=True)
-    with (folder / REMOVED).open("a") as file:
-        file.writelines(f"{line}\n" for line in unlisted(folder, wanted))
-    fresh = folder / f"{KEYS}.new"
-    with fresh.open("w") as file:
-        file.write("# Written by Holdfast from ssh.operators. The next apply removes all other keys.\n")
-        file.writelines(f"{line}\n" for line in wanted)
-        file.flush()
-        os.fsync(file.fileno())
-    fresh.replace(folder / KEYS)
-    (folder / MORE_KEYS).unlink(missing_ok=True)
+    removed = [*keys_in(folder / REMOVED), *unlisted(folder, wanted)]
+    files.replace(folder / REMOVED, "".join(f"{line}\n" for line in removed), 0o600)
+    head = "# Written by Holdfast from ssh.operators. The next apply removes all other keys."
+    files.replace(folder / KEYS, "".join(f"{line}\n" for line in (head, *wanted)), 0o600)
+    files.remove(folder / MORE_KEYS)
 
 
 def main(verb: str, name: str, source: str) -> None:
@@ -59,7 +56,7 @@ def main(verb: str, name: str, source: str) -> None:
     os.setgid(user.pw_gid)
     os.setuid(user.pw_uid)
     os.umask(0o077)
-    folder = Path(user.pw_dir, ".ssh")
+    folder = Path(user.pw_dir, ".ssh").resolve()
     if others := unlisted(folder, wanted):
         print(f"removes the keys of {', '.join(ascii(line.split()[-1][-40:]) for line in others)}")
     if verb == "settle":

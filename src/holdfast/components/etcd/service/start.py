@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model import dcs
 from holdfast.model.dcs import ask_once, credentials
 
@@ -104,7 +105,7 @@ def put_aside(cluster: Cluster, data: Path) -> None:
         return
     kept = data.with_name(f"{data.name}.damaged")
     shutil.rmtree(kept, ignore_errors=True)
-    data.rename(kept)
+    files.move(data, kept)
     print(f"{data} is damaged: put aside as {kept}")
 
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
+
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.
@@ -97,6 +99,4 @@ def read_json(path: str) -> dict[str, Any]:
 
 def write_json(path: str, data: dict[str, Any]) -> None:
     """Replace a file as a whole."""
-    fresh = Path(f"{path}.new")
-    fresh.write_text(json.dumps(data))
-    fresh.replace(path)
+    files.replace(Path(path), json.dumps(data))

@@ -8,6 +8,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.host import files
+
 from .accounts import REPLICATOR
 from .facts import Facts
 from .session import Session, StatementError, quoted
@@ -119,8 +121,13 @@ def connect(session: Session, source: Source, after: int) -> None:
 def dump(file: Path, login: tuple[str, ...] = SOCKET, password: str = "") -> None:
     """Write all data of a server into a file, which exists only when it is whole. Raises StatementError."""
     file.parent.mkdir(exist_ok=True)
-    script = 'mariadb-dump --no-defaults "$@" | gzip -1 > "$0.new" && sync "$0.new" && mv "$0.new" "$0"'
-    _shell(f"""trap 'rm -f "$0.new"' EXIT; {script}""", str(file), *login, *DUMP, password=password)
+    # Always the same name: a second try needs the room of the first.
+    draft = file.with_name(f"{file.name}.new")
+    try:
+        _shell('mariadb-dump --no-defaults "$@" | gzip -1 > "$0"', str(draft), *login, *DUMP, password=password)
+        files.move(draft, file)
+    finally:
+        files.discard(draft)
 
 
 def fetch(source: Source, file: Path) -> int:

@@ -17,6 +17,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
+
 from .archive import hand_over
 from .copies import remove, restore, stop
 from .decision import RESTORES, RUNS
@@ -38,6 +40,8 @@ def mark(note: Note, phase: str, **more: object) -> None:
     found = read_json(RESTORE)
     past = found if found.get("phase") == DONE and found["since"] != note["since"] else found.get("past", {})
     kept = {name: each for name, each in past.items() if name != "past"}
+    # The note must not be on the disk before the data that it speaks of.
+    files.flush(DATA)
     write_json(RESTORE, note | {"phase": phase, "past": kept, **more})
 
 
@@ -111,20 +115,26 @@ set -eu
 if [ -d restored ]; then
     mkdir -p former
     find .. -mindepth 1 -maxdepth 1 ! -name '.?*' -exec mv -t former -- {} +
+    sync -f .
     mv restored fresh
+    sync -f .
 fi
 [ ! -d fresh ] || find fresh -mindepth 1 -maxdepth 1 -exec mv -t .. -- {} +
 rm -rf fresh
+sync -f .
 """
 TAKE_BACK = """
 set -eu
 if [ -d former ]; then
     # Else a part of the former data is in its place yet.
     [ -d restored ] || find .. -mindepth 1 -maxdepth 1 ! -name '.?*' -exec rm -rf -- {} +
+    sync -f .
     mv former back
+    sync -f .
 fi
 [ ! -d back ] || find back -mindepth 1 -maxdepth 1 -exec mv -t .. -- {} +
 rm -rf back fresh restored
+sync -f .
 """
 
 
@@ -149,7 +159,7 @@ def given_up(facts: Facts, note: Note) -> str:
     if past := read_json(RESTORE).get("past"):
         write_json(RESTORE, past)
     else:
-        Path(RESTORE).unlink(missing_ok=True)
+        files.remove(Path(RESTORE))
     if stopped:
         run("systemctl", "start", "--no-block", UNIT)
     remove(COPY)

@@ -13,6 +13,8 @@ import time
 from dataclasses import replace
 from typing import Any, NoReturn
 
+from holdfast.host import files
+
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_note
 from .facts import (
     DATA,
@@ -172,7 +174,7 @@ def allow_start(*, anew: bool) -> None:
     path = DATA / "grastate.dat"
     if path.exists():
         text = re.sub(r"safe_to_bootstrap:\s*0", "safe_to_bootstrap: 1", path.read_text())
-        path.write_text(re.sub(r"uuid:.*", f"uuid: {NO_CLUSTER}", text) if anew else text)
+        files.replace(path, re.sub(r"uuid:.*", f"uuid: {NO_CLUSTER}", text) if anew else text, 0o660)
 
 
 def give_up(facts: Facts, why: str) -> NoReturn:

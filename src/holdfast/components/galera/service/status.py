@@ -70,6 +70,7 @@ class Member:
         self._served_s = time.monotonic()
         self._why = "does not run"
         self._left_out = 0
+        self._writing = threading.Thread()
 
     def look(self) -> None:
         """Ask the server how it is, and do what follows from that."""
@@ -124,13 +125,18 @@ class Member:
 
     def _remember(self, view: View) -> None:
         """Write down who is in the cluster: who is forced to go on without them can be told what that costs."""
+        if self._writing.is_alive():
+            return
         now = time.time()
         seen = read_json(self.facts.seen)
         if sorted(view.members) == seen.get("members") and time.monotonic() - self._remembered_s < REMEMBER_S:
             return
         self._remembered_s = time.monotonic()
         last = seen.get("last", {}) | dict.fromkeys(view.members, now)
-        write_json(self.facts.seen, {"members": sorted(view.members), "last": last})
+        note = {"members": sorted(view.members), "last": last}
+        # Beside the looking: a busy disk may take longer than `FRESH_S` to flush it.
+        self._writing = threading.Thread(target=write_json, args=(self.facts.seen, note), daemon=True)
+        self._writing.start()
 
     def role(self) -> str:
         """Return its role, "" when it has none at this moment."""

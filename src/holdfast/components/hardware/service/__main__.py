@@ -7,6 +7,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from holdfast.host import files
+
 from . import history, smart, sysfs
 from .device import Device
 
@@ -48,9 +50,7 @@ def clock() -> Device:
 
 def write(path: Path, data: object) -> None:
     """Replace a file in one step."""
-    fresh = path.with_suffix(".new")
-    fresh.write_text(json.dumps(data) + "\n")
-    fresh.replace(path)
+    files.replace(path, json.dumps(data) + "\n")
 
 
 def main(report: Path) -> None:

@@ -12,9 +12,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.model.updates import Update, read_updates
 
-from .host import STATE, Data, Failed, flush, load, run, save, say
+from .host import STATE, Data, Failed, load, run, save, say
 
 KEPT = STATE / "former"
 # needrestart's hook would restart sshd after every step, until systemd gives it up.
@@ -94,10 +95,8 @@ def _keep(update: Update) -> None:
             run(*INSTALL, "--no-remove", "dpkg-repack", timeout_s=DOWNLOAD_S)
         run("nice", "dpkg-repack", "--tag=none", update.name, cwd=draft, timeout_s=DOWNLOAD_S)
     (package,) = draft.glob("*.deb")
-    flush(package)
-    KEPT.mkdir(exist_ok=True)
-    shutil.move(package, _kept(update))
-    flush(KEPT)
+    files.make_folder(KEPT)
+    files.move(package, _kept(update))
 
 
 def keep_only(updates: Sequence[Update]) -> None:

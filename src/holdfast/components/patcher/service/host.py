@@ -2,12 +2,13 @@
 """What the other modules share: the facts of this host, its records on the disk, and running commands."""
 
 import json
-import os
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from holdfast.host import files
 
 SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG = STATE / "log"
@@ -72,26 +73,12 @@ def load(name: str) -> Data:
 
 def save(name: str, record: Data) -> None:
     """Write a record so that a power cut leaves the old or the new one."""
-    draft = STATE / f".{name}.{os.getpid()}"
-    draft.write_text(json.dumps(record) + "\n")
-    flush(draft)
-    draft.replace(STATE / f"{name}.json")
-    flush(STATE)
+    files.replace(STATE / f"{name}.json", json.dumps(record) + "\n")
 
 
 def forget(name: str) -> None:
     """Remove a record."""
-    (STATE / f"{name}.json").unlink(missing_ok=True)
-    flush(STATE)
-
-
-def flush(path: Path) -> None:
-    """Wait until a file or folder is on the disk."""
-    handle = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    files.remove(STATE / f"{name}.json")
 
 
 def say(text: str) -> None:

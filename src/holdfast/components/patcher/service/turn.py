@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 
+from holdfast.host import files
 from holdfast.model.updates import Order, Phase, Turn, Update
 
 from . import apt, gate, peers, restarts
@@ -82,6 +83,8 @@ def _carry_out(facts: Facts, order: Order) -> None:
 
 def _enter(turn: Turn, phase: Phase) -> Turn:
     entered = replace(turn, phase=phase)
+    # Downloads and what the scripts of packages wrote: nobody else flushes them, and the next phase counts on them.
+    files.flush(*files.SYSTEM)
     save("turn", asdict(entered))
     return entered
 

@@ -10,6 +10,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
+from holdfast.host import files
+
 from .engine import (
     OWN,
     SPOOL,
@@ -216,6 +218,4 @@ def noted() -> Data:
 
 def note(found: Data) -> None:
     """Write down what there is, for the probe."""
-    fresh = NOTE.with_suffix(".new")
-    fresh.write_text(json.dumps({"at": time.time(), "kept": found}))
-    fresh.replace(NOTE)
+    files.replace(NOTE, json.dumps({"at": time.time(), "kept": found}))

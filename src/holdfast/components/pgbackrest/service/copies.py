@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.host import files
+
 from .backups import ended
 from .engine import DATABASES, FOLDER, PROOFS, SPOOL, Data, Failed, leads, read_proofs, settings
 from .listing import known
@@ -153,9 +155,7 @@ def prove() -> bool:
             continue
         number, note = proven(name, notes.get(name, {}))
         notes.setdefault(name, {})[number] = note
-        fresh = PROOFS.with_suffix(".new")
-        fresh.write_text(json.dumps(notes))
-        fresh.replace(PROOFS)
+        files.replace(PROOFS, json.dumps(notes))
         sound = sound and not note["why"]
         print(f"{name}: {note['why'] or note['words']}")
     return sound

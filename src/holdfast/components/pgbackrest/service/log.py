@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from itertools import pairwise
 from pathlib import Path
 
+from holdfast.host import files
+
 from .engine import ANSWER_S, DATABASES, FOLDER, SPOOL, Failed, leads, pgbackrest, settings
 
 SEGMENT = re.compile("[0-9A-F]{24}")
@@ -32,7 +34,7 @@ def hand_over_again(mark: Path, stanza: str, number: int) -> None:
         # That is the leader's business now.
         mark.unlink()
         return
-    log = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal")
+    log = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
     # One that answers may still take nothing, as its disk is full: all others would be handed over in vain.
     if first := missing(log, stanza, number) or sorted(log.glob("archive_status/*.ready")):
         path = FOLDER / f"push-{number}.conf"
@@ -42,7 +44,7 @@ def hand_over_again(mark: Path, stanza: str, number: int) -> None:
     for done in missing(log, stanza, number):
         # It waits since now.
         done.touch()
-        done.rename(done.with_suffix(".ready"))
+        files.move(done, done.with_suffix(".ready"))
 
 
 def missing(log: Path, stanza: str, number: int) -> list[Path]:
@@ -56,10 +58,10 @@ def segments(path: Path, stanza: str, number: int) -> dict[str, float]:
     """Return all segments of a database in a repository, in their order, with the time when each arrived."""
     words = (f"--repo={number}", "--recurse", "--output=json", "repo-ls", f"archive/{stanza}")
     answer = json.loads(pgbackrest(path, stanza, *words, timeout_s=ANSWER_S))
-    files = [(name.split("/"), each["time"]) for name, each in answer.items() if each["type"] == "file"]
+    stored = [(name.split("/"), each["time"]) for name, each in answer.items() if each["type"] == "file"]
     # A database that was made anew begins a folder of its own: 17-2 after 17-1.
-    last = max((folder for (folder, *_), _ in files if "-" in folder), key=age_of, default="")
-    found = {names[-1].partition("-")[0]: float(at) for names, at in files if names[0] == last}
+    last = max((folder for (folder, *_), _ in stored if "-" in folder), key=age_of, default="")
+    found = {names[-1].partition("-")[0]: float(at) for names, at in stored if names[0] == last}
     return {name: found[name] for name in sorted(found) if SEGMENT.fullmatch(name)}
 
 

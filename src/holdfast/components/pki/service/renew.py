@@ -10,16 +10,16 @@ import fcntl
 import grp
 import hashlib
 import json
-import os
 import pwd
 import re
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+
+from holdfast.host import files
 
 CERTIFICATES, LEDGER = Path("/var/lib/holdfast/certificates"), Path("/var/lib/holdfast/ledger.json")
 LOCK = Path("/run/holdfast-apply.lock")
@@ -70,19 +70,7 @@ def must(*argv: object) -> str:
 
 def replace(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:
     """Put a file in place atomically and durably."""
-    handle, fresh = tempfile.mkstemp(dir=path.parent, prefix=".holdfast-")
-    try:
-        with os.fdopen(handle, "w") as file:
-            # Never by its name: whoever owns the folder may put a link there meanwhile.
-            os.fchown(handle, pwd.getpwnam(owner).pw_uid, grp.getgrnam(group).gr_gid)
-            os.fchmod(handle, mode)
-            file.write(text)
-            file.flush()
-            os.fsync(handle)
-        Path(fresh).replace(path)
-    except BaseException:
-        Path(fresh).unlink(missing_ok=True)
-        raise
+    files.replace(path, text, mode, pwd.getpwnam(owner).pw_uid, grp.getgrnam(group).gr_gid)
 
 
 def ends_soon(certificate: Path) -> bool:
@@ -95,8 +83,7 @@ def ends_soon(certificate: Path) -> bool:
 def renew(certificate: Path) -> None:
     """Make a certificate anew, for the same names and a new key. Raises Failed; the old one stays then."""
     issuer, now = certificate.with_suffix(".issuer.pem"), datetime.now(UTC)
-    with tempfile.TemporaryDirectory(dir=CERTIFICATES) as name:
-        folder = Path(name)
+    with files.scratch(CERTIFICATES) as folder:
         settings, key, request, fresh = (folder / each for each in ("settings", "key", "request", "certificate"))
         settings.write_text(SETTINGS.format(folder=folder))
         (folder / "index").touch()
@@ -227,7 +214,7 @@ def main() -> int:
         replace(FAILURE, "; ".join(problems) + "\n")
         print(*problems, sep="\n")
         return 1
-    FAILURE.unlink(missing_ok=True)
+    files.remove(FAILURE)
     return 0
 
 

@@ -14,6 +14,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from holdfast.host import files
+
 from .facts import Facts, read_facts
 from .recovery import Failed, Recovery, as_postgres
 
@@ -43,7 +45,7 @@ def begin(facts: Facts, options: Sequence[str]) -> None:
     is_known = not empty(facts).exists() and is_backed_up(facts)
     # There while the data are not whole: a power cut may come (`start.py`).
     unfinished, data = Path(facts.unfinished), Path(facts.data)
-    unfinished.touch()
+    files.replace(unfinished, "")
     data.mkdir(mode=0o700, exist_ok=True)
     if is_known:
         print("this database was backed up: it goes on with what the backups have", flush=True)
@@ -54,8 +56,10 @@ def begin(facts: Facts, options: Sequence[str]) -> None:
     else:
         as_postgres(f"{facts.programs}/initdb", "-D", facts.data, "--username=postgres", *options)
         Path(facts.bootstrap_note).unlink(missing_ok=True)
-        empty(facts).unlink(missing_ok=True)
-    unfinished.unlink()
+        files.remove(empty(facts))
+    # A mark that came back would have the data removed, with all that was committed since.
+    files.flush(data)
+    files.remove(unfinished)
 
 
 def is_backed_up(facts: Facts) -> bool:
@@ -71,10 +75,7 @@ def is_backed_up(facts: Facts) -> bool:
 
 def say(facts: Facts, **note: str) -> None:
     """Tell the probe what this program is at; the note is there until Patroni stops."""
-    path = Path(facts.bootstrap_note)
-    fresh = path.with_suffix(".new")
-    fresh.write_text(json.dumps(note) + "\n")
-    fresh.replace(path)
+    files.replace(Path(facts.bootstrap_note), json.dumps(note) + "\n")
 
 
 if __name__ == "__main__":

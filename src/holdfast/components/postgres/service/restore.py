@@ -19,6 +19,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model.dcs import DcsError
 
 from . import roles
@@ -139,6 +140,8 @@ def accept(facts: Facts, dcs: Dcs, note: Note) -> None:
         argv, before = [*AS_POSTGRES, "tee", str(Path(facts.strict))], json.dumps({STRICT: config.get(STRICT)})
         subprocess.run(argv, input=before, text=True, capture_output=True, check=True, cwd="/")
         config[STRICT] = True
+    # The dcs must not know of data, or of a mark, that a power cut can take back.
+    files.flush(Path(facts.data), Path(facts.strict).parent)
     dcs.change(accepted(facts.name, note, config, json.loads(texts.get(RESTORES, "[]"))), delete=OUTDATED)
 
 
@@ -172,7 +175,7 @@ def wait_for_replica(facts: Facts) -> None:
         print(f"{error}: commits wait for none any more")
     if mark.exists():
         api.ask("/config", "PATCH", json.loads(as_postgres("cat", str(mark))))
-        mark.unlink()
+        files.remove(mark)
 
 
 def is_followed(api: Api) -> bool:
@@ -197,6 +200,7 @@ def given_back(facts: Facts, dcs: Dcs, note: Note) -> str:
         # Half restored: it will be copied from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
+        files.flush(Path(facts.data), Path(facts.data).parent)
     dcs.change({RESTORE: json.dumps({**note, "leads": note["former"]})})
     try:
         wait_until("it leads", lambda: dcs.texts(LEADER).get(LEADER) == note["former"], BACK_S)

@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.model import sites
 from holdfast.model.dcs import DcsError
 from holdfast.model.sites import Report, View
@@ -169,7 +170,7 @@ def put_aside(facts: Facts, kept: Path, why: str) -> None:
     """Move the data away and end their server. Patroni then finds none, and asks for a clone."""
     data = Path(facts.data)
     postmaster = process(noted(data, PID_LINE), data)
-    data.rename(kept)
+    files.move(data, kept)
     signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
     os.close(postmaster)
     print(f"the data are copied anew, as {why}; the old ones are in {kept}")
@@ -188,8 +189,7 @@ def attend(member: Member, view: View, waited_s: float) -> bool:
             own = replace(own, fenced=not own.writes)
     finally:
         if own:
-            path.with_suffix(".new").write_text(json.dumps(asdict(own)))
-            path.with_suffix(".new").replace(path)
+            files.replace(path, json.dumps(asdict(own)))
         else:
             path.unlink(missing_ok=True)
     return bool(own and own.writes)

@@ -19,6 +19,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.model.dcs import DcsError, credentials
 
 from .dcs import INITIALIZE, RESTORE, Dcs, Note, waits
@@ -87,7 +88,8 @@ def forget_half_a_bootstrap(facts: Facts, dcs: Dcs) -> None:
         # Whoever makes them writes nothing there before the end, and then the system's number.
         if dcs.texts(INITIALIZE).get(INITIALIZE) == "":
             dcs.change({}, delete=[INITIALIZE])
-        mark.unlink()
+        files.flush(Path(facts.data))
+        files.remove(mark)
 
 
 def hold(facts: Facts, dcs: Dcs, until: float) -> None:
@@ -120,9 +122,7 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
 
 def say_held(path: Path, note: Note) -> None:
     """Tell the probe why this member waits."""
-    fresh = path.with_name(f"{path.name}.new")
-    fresh.write_text(json.dumps({"held": note}))
-    fresh.replace(path)
+    files.replace(path, json.dumps({"held": note}))
 
 
 def main(path: str, variable: str, *endpoints: str) -> None:

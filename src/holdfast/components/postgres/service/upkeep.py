@@ -18,6 +18,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
+
 from .facts import AS_POSTGRES, Facts, read_facts
 
 LIMIT = "max_slot_wal_keep_size"
@@ -127,7 +129,7 @@ def let_write_alone(facts: Facts) -> None:
         before = run(*AS_POSTGRES, "cat", str(mark))
         answer = run(*curl(facts), "--request", "PATCH", "--data-raw", before, f"{facts.url}/config")
         sys.stdout.write(f"the configuration is as it was before a restore: {answer}\n")
-        mark.unlink()
+        files.remove(mark)
 
 
 def copy_anew(facts: Facts, name: str, wait_s: float) -> None:

@@ -6,12 +6,12 @@ PROBES: the questions, and who understands the answers. FIGURES: the file with w
 """
 
 import json
-import os
 import re
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.model.probing import readings
 from holdfast.model.watch import SEVERITY, Reading, State
 
@@ -53,28 +53,13 @@ def main(probes: str, target: str) -> None:
     """Ask once, and write it down. What was well the time before is told in the journal, too."""
     settings = json.loads(Path(probes).read_text())
     found = readings(settings)
-    replace(Path(target), "".join(figures(found, {each["member"]: each["vital"] for each in settings})))
+    files.replace(Path(target), "".join(figures(found, {each["member"]: each["vital"] for each in settings})))
     known = Path(f"{target}.complaints")
     before = known.read_text().splitlines() if known.exists() else []
     for each in complaints(found):
         if each not in before:
             print(each)
-    replace(known, "\n".join(complaints(found)))
-
-
-def replace(path: Path, text: str) -> None:
-    """Write a file that nobody ever sees in parts."""
-    # Another user owns the folders there: none of them, and no name in them, is followed where it is a link.
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    fresh = f".{path.name}.{os.urandom(6).hex()}"
-    try:
-        handle = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644, dir_fd=folder)
-        with os.fdopen(handle, "w") as file:
-            os.fchmod(handle, 0o644)
-            file.write(text)
-        os.rename(fresh, path.name, src_dir_fd=folder, dst_dir_fd=folder)
-    finally:
-        os.close(folder)
+    files.replace(known, "\n".join(complaints(found)))
 
 
 if __name__ == "__main__":

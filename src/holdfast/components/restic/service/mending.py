@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host import files
+
 from .notes import DAMAGED, OWED, SPARE, Data, settings
 from .places import HURRIED, Failed, forget_dead, restic
 
@@ -40,7 +42,7 @@ def mend_one(place: Data, root: Path, young_s: float) -> None:
     for file in damaged(root, time.time() - young_s):
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
-            OWED.touch()
+            files.replace(OWED, "")
         put_aside(file)
     if not keep_spare(root):
         return
@@ -61,10 +63,11 @@ def keep_spare(root: Path) -> bool:
         shutil.rmtree(fresh, ignore_errors=True)
         shutil.copytree(keys, fresh / "keys")
         shutil.copy2(config, fresh)
-        fresh.replace(SPARE)
+        files.move(fresh, SPARE)
     elif not whole and SPARE.exists():
         print(f"{config} or its keys were damaged: they are back from {SPARE}")
         shutil.copytree(SPARE, root, dirs_exist_ok=True)
+        files.flush(root)
         return True
     elif not whole and not any((root / "snapshots").glob("*")):
         # It was just being made, and is made anew.
@@ -75,8 +78,8 @@ def keep_spare(root: Path) -> bool:
 
 def damaged(root: Path, before: float) -> Iterator[Path]:
     """Yield the files that are not what they were written as, but for those that are younger than a moment."""
-    files = (file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name))
-    for file in files:
+    named = (file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name))
+    for file in named:
         try:
             found = file.stat()
             if found.st_mtime < before and (not found.st_size or is_wrong(file, root)):
@@ -101,4 +104,4 @@ def put_aside(file: Path) -> None:
         return
     DAMAGED.mkdir(mode=0o700, exist_ok=True)
     with suppress(FileNotFoundError):
-        file.replace(DAMAGED / f"{file.parent.name}-{file.name}")
+        files.move(file.resolve(), DAMAGED / f"{file.parent.name}-{file.name}")

@@ -2,11 +2,12 @@
 
 import fcntl
 import json
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+from holdfast.host import files
 
 SETTINGS = Path("/etc/restic/files.json")
 ROOT = Path("/var/lib/restic")
@@ -40,23 +41,12 @@ def noted(path: Path) -> Data:
 
 def note(path: Path, **fresh: object) -> None:
     """Write something down, beside what is known already."""
-    put(path, json.dumps(noted(path) | fresh))
-
-
-def put(path: Path, text: str) -> None:
-    """Write a file that is there whole or not at all, after a power cut, too."""
-    new = path.with_name(f".{path.name}.new")
-    with new.open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    new.replace(path)
+    files.replace(path, json.dumps(noted(path) | fresh))
 
 
 def mark(name: str, *coming: str) -> None:
     """Note that the files of an application are here, or that those of some folders are on their way."""
-    KNOWN.mkdir(parents=True, exist_ok=True)
-    put(KNOWN / name, "\n".join((BEGUN, *coming)) if coming else "here")
+    files.replace(KNOWN / name, "\n".join((BEGUN, *coming)) if coming else "here")
 
 
 def begun(name: str) -> list[str]:

@@ -12,6 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 
+from holdfast.host.files import flush
+
 from .backups import back_up, soon
 from .notes import NOTE, Data, begun, mark, note, noted, settings
 from .places import HURRIED, UNDO, Answers, Failed, asked, for_reading, moment, restic, run, unready
@@ -140,6 +142,8 @@ def bring_back(place: Data, backup: Data, own: Data, missing: bool) -> None:
         # A new server may have given the user another number. Before its first start there is none:
         # systemd gives it the whole folder then.
         subprocess.run(["chown", "-hR", f"{own['user']}:{own['user']}", "--", folder], capture_output=True)
+    # Before any note says that they are back.
+    flush(*map(Path, own["folders"]))
 
 
 def put_back(place: Data, what: tuple[str, ...], folder: Path, how: tuple[str, ...], owner: os.stat_result) -> None:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.model import sites
 from holdfast.model.sites import Term, View
 
@@ -27,19 +28,15 @@ SETTLE_S = 3.0
 PAUSE_S = 5.0
 
 
-def put(path: Path, text: str) -> None:
-    """Replace a file as a whole."""
-    with path.with_suffix(".new").open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file)
-    path.with_suffix(".new").replace(path)
+def save(state: State) -> None:
+    """Write the state down. Raises OSError, also when the folder is no longer mounted: then it has no path."""
+    files.replace(Path.cwd() / STATE, json.dumps(asdict(state)))
 
 
 def look(settings: Settings) -> tuple[State, View]:
     """Report the state of the folder; return it, and what this host knows of both sites. Raises OSError."""
     state = State(**json.loads(STATE.read_text()))
-    put(Path(settings.run, "report.json"), json.dumps(asdict(state.report())))
+    files.replace(Path(settings.run, "report.json"), json.dumps(asdict(state.report())))
     with os.fdopen(os.open(sites.VIEW, os.O_RDONLY | os.O_NOFOLLOW)) as file:
         view = sites.read_view(file.read())
     if time.time() - view.at > sites.FRESH_S:
@@ -89,9 +86,9 @@ def work(settings: Settings) -> None:
         try:
             state = take(step, sources, settings, state, view.term)
         except OSError:
-            put(STATE, json.dumps(asdict(replace(state, follows=False))))
+            save(replace(state, follows=False))
             raise
-        put(STATE, json.dumps(asdict(state)))
+        save(state)
         copied_s = time.monotonic()
 
 
@@ -112,7 +109,7 @@ def attend(settings: Settings) -> None:
             return
         time.sleep(SETTLE_S)
         if not STATE.exists():
-            put(STATE, json.dumps(asdict(State())))
+            save(State())
         work(settings)
 
 
@@ -123,7 +120,7 @@ def main(settings: Settings) -> None:
             attend(settings)
         except OSError as error:
             print(error)
-            put(Path(settings.run, "failure"), str(error))
+            files.replace(Path(settings.run, "failure"), str(error))
         time.sleep(TICK_S)
 
 

@@ -2,7 +2,6 @@
 """site-tool SETTINGS: keeps the term and this host's gate. site-tool SETTINGS TERM: gives it a new term, as JSON."""
 
 import json
-import os
 import sys
 import time
 from collections.abc import Iterable
@@ -11,6 +10,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model import sites
 from holdfast.model.sites import Message, Report, Term, View
 
@@ -21,19 +21,6 @@ from .peers import REPEAT_S, Peers
 ORDER = Path(sites.FOLDER, "order.json")
 KEPT, IN_CHARGE, STANDBY = Path(sites.KEPT), Path(sites.IN_CHARGE), Path(sites.STANDBY)
 TICK_S = 0.2
-
-
-def put(path: Path, text: str) -> None:
-    """Replace a file as a whole, so that it survives a power cut."""
-    draft = path.with_suffix(".new")
-    with draft.open("w") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
-    folder = os.open(path.parent, os.O_RDONLY)
-    os.fsync(folder)
-    os.close(folder)
 
 
 def term_in(path: Path) -> Term | None:
@@ -56,8 +43,8 @@ def set_flag(path: Path, instead_of: Path, term: Term) -> None:
     """Have one file exist instead of the other, with no moment between. Path units watch them for changes."""
     if not path.exists():
         with suppress(FileNotFoundError):
-            instead_of.rename(path)
-        put(path, f"{term.number}\n")
+            files.move(instead_of, path)
+        files.replace(path, f"{term.number}\n")
         print(f"{path.name} in term {term.number}")
 
 
@@ -76,7 +63,7 @@ def run(settings: dict[str, Any]) -> None:
             # First: a full disk must not keep the gate open.
             set_flag(STANDBY, IN_CHARGE, term)
         if term != view.term or not KEPT.exists():
-            put(KEPT, json.dumps(asdict(term)))
+            files.replace(KEPT, json.dumps(asdict(term)))
         serves = may_serve(term, site, near, far, heard | {host: Message(term, IN_CHARGE.exists(), {})}, order)
         if serves:
             set_flag(IN_CHARGE, STANDBY, term)
@@ -84,12 +71,12 @@ def run(settings: dict[str, Any]) -> None:
         peers.tell(heard[host])
         if heard != view.hosts or abs(time.time() - view.at) > REPEAT_S:
             view = View(time.time(), term, serves, heard)
-            put(Path(sites.VIEW), json.dumps(asdict(view)))
+            files.replace(Path(sites.VIEW), json.dumps(asdict(view)))
         time.sleep(TICK_S)
 
 
 if __name__ == "__main__":
     if sys.argv[2:]:
-        put(ORDER, json.dumps(asdict(sites.read_term(json.loads(sys.argv[2])))))
+        files.replace(ORDER, json.dumps(asdict(sites.read_term(json.loads(sys.argv[2])))))
     else:
         run(json.loads(Path(sys.argv[1]).read_text()))

@@ -3,17 +3,17 @@
 
 import grp
 import json
-import os
 import pwd
 import re
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, TypeVar
+
+from holdfast.host import files
 
 USER = "valkey"
 ANSWER_S = 0.7
@@ -144,12 +144,7 @@ class Cache:
 
     def put(self, path: Path, text: str) -> None:
         """Put a file in place atomically, for the engine's user only."""
-        # The folder is the engine's, and this runs as root: no name there is opened that can be a link.
-        handle, fresh = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}-")
-        with os.fdopen(handle, "w") as file:
-            file.write(text)
-            os.fchown(handle, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
-        Path(fresh).replace(path)
+        files.replace(path, text, 0o600, pwd.getpwnam(USER).pw_uid, grp.getgrnam(USER).gr_gid)
 
 
 def everywhere(function: Callable[[str], Found], addresses: Iterable[str]) -> list[Found]:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -I
+#!/usr/bin/python3 -BEs
 """Get log lines from the other server that this one missed, and keep each finished hour in a file for the backups.
 
 A host sends its lines to each server in the order in which they were written, also those of an outage. So only what
@@ -20,6 +20,8 @@ from http.client import HTTPException, HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
+
+from holdfast.host import files
 
 # What an answer says of the place of a line is told anew.
 OF_THE_ANSWER = "ignore_fields=_stream,_stream_id"
@@ -146,11 +148,9 @@ def archive(server: Server, folder: Path, now_s: float) -> None:
         # The first hour may have been cut off by the query.
         if begin_s >= end_s or begin_s < now_s - 2 * DAY_S + HOUR_S or path.exists():
             continue
-        day.mkdir(exist_ok=True)
-        former, fresh = list(day.glob(f"{begin:%H}.*.gz")), day / f"{begin:%H}.unfinished"
-        with gzip.open(fresh, "wb") as file:
+        former = list(day.glob(f"{begin:%H}.*.gz"))
+        with files.replacing(path, 0o640) as fresh, gzip.open(fresh, "wb") as file:
             file.writelines(server.lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
-        fresh.rename(path)
         for each in former:
             each.unlink()
 

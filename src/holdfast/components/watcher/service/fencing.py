@@ -14,6 +14,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
+
 from .place import STATE, table
 from .values import Fence
 
@@ -42,22 +44,8 @@ def load() -> tuple[Fence, float] | None:
 
 def save(fence: Fence, since: float) -> None:
     """Write a fence down so that it survives a power cut."""
-    FILE.parent.mkdir(parents=True, exist_ok=True)
-    beside = FILE.with_suffix(".new")
-    text = {
-        "target": fence.target,
-        "under": fence.under,
-        "asked": fence.asked,
-        "since": since,
-    }
-    with beside.open("w") as file:
-        file.write(json.dumps(text))
-        file.flush()
-        os.fsync(file.fileno())
-    beside.rename(FILE)
-    folder = os.open(FILE.parent, os.O_RDONLY)
-    os.fsync(folder)
-    os.close(folder)
+    data = {"target": fence.target, "under": fence.under, "asked": fence.asked, "since": since}
+    files.replace(FILE, json.dumps(data))
 
 
 def raise_up(address: str, database: Json) -> None:
@@ -89,7 +77,7 @@ def stands(address: str) -> bool:
 def take_down() -> None:
     """Remove the rules, then what is written down. Raises FenceError."""
     load_rules(removal(TABLE))
-    FILE.unlink(missing_ok=True)
+    files.remove(FILE)
 
 
 def removal(table: str) -> str:

@@ -169,6 +169,7 @@ def _hope(role: DatabaseRole) -> str:
 
 def _note(why: str) -> None:
     STATE.mkdir(parents=True, exist_ok=True)
+    # Not flushed: the disk may be what hangs, and this only tells people why.
     FILE.write_text(json.dumps({"at": time.time(), "why": why}))
 
 

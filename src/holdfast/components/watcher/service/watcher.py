@@ -6,9 +6,9 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
+from holdfast.host import files
 from holdfast.model.dcs import DcsError
 
 from . import fencing
@@ -240,8 +240,8 @@ class Watcher:
         """Write what `status` and Prometheus read."""
         self.reported = time.monotonic()
         with suppress(OSError):
-            _write(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
-            _write(RUN / "metrics.prom", metrics(self._figures()))
+            files.replace(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
+            files.replace(RUN / "metrics.prom", metrics(self._figures()))
 
     def _status(self) -> Json:
         fence = self.fence
@@ -292,9 +292,3 @@ class Watcher:
             ("store_leader_moves_total", "counter", "Times the dcs's leader was moved away.", local.moves),
             ("manager_turns_total", "counter", "Times the manager was turned back to its own dcs.", local.turns),
         ]
-
-
-def _write(path: Path, text: str) -> None:
-    beside = path.with_suffix(".new")
-    beside.write_text(text)
-    beside.rename(path)
