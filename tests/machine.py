@@ -39,6 +39,8 @@ class Machine:
     foreign: list[Data] = field(default_factory=list)
     # Units that run what an update has replaced; a restart asked for mends that.
     outdated: set[str] = field(default_factory=set)
+    # Archives that are not as they came, by key, with the state that a look tells; unpacking mends that.
+    damaged: dict[str, Data] = field(default_factory=dict)
     done: list[str] = field(default_factory=list)
     restarted: list[str] = field(default_factory=list)
     probes: dict[str, Data] = field(default_factory=dict)
@@ -104,6 +106,8 @@ class Machine:
         return [{"event": "answer", "answer": answer}]
 
     def _state(self, part: Data) -> Data:
+        if part["key"] in self.damaged:
+            return self.damaged[part["key"]]
         if part["kind"] == "package":
             return {"state": "same" if part["name"] in self.packages else "absent"}
         if part["kind"] == "unit":
@@ -156,6 +160,7 @@ class Machine:
             return [{"event": "failed", "why": f"{key} cannot be done"}]
         self.done.append(key)
         self.others.add(key)
+        self.damaged.pop(key, None)
         return [{"event": "answer", "answer": {}}]
 
     def _do(self, member: str, part: Data) -> None:
@@ -193,7 +198,9 @@ class Machine:
     def _survey(self, request: Data) -> list[Data]:
         (seen,) = self._observe(request)
         behind = {unit: "lib.so" for unit in request["packages"] if unit in self.outdated}
-        return [{"event": "answer", "answer": {"probes": seen["answer"], "outdated": behind, "idle": []}}]
+        archives = {path: self.damaged.get(f"archive:{path}", {}) for path in request["archives"]}
+        answer = {"probes": seen["answer"], "outdated": behind, "idle": [], "archives": archives}
+        return [{"event": "answer", "answer": answer}]
 
     def _evidence(self, request: Data) -> list[Data]:
         facts = {unit: {"ActiveState": "active", "halted": False} for unit in request["units"]}

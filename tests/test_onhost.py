@@ -127,7 +127,7 @@ def test_what_is_not_wanted_any_more_goes_only_if_unchanged(tmp_path: Path, monk
 def unpacked(monkeypatch: pytest.MonkeyPatch, path: Path, packed: bytes, beside: str = "", missing: int = 0) -> None:
     """Have an archive unpacked that comes over standard input; ``missing``: so many of its bytes do not come."""
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(packed[: len(packed) - missing])))
-    unpack.answer({"path": str(path), "beside": beside, "size_bytes": len(packed)})
+    unpack.answer({"path": str(path), "beside": beside, "unit": "app.service", "size_bytes": len(packed)})
 
 
 def archive(*members: tarfile.TarInfo, text: bytes = b"") -> bytes:
@@ -148,7 +148,7 @@ def test_an_archive_is_there_whole_or_not_at_all(tmp_path: Path, monkeypatch: py
     assert not list((tmp_path / "releases").iterdir())
     unpacked(monkeypatch, path, packed)
     assert (path / "app" / "main.py").read_bytes() == b"ok"
-    assert state({"kind": "archive", "key": "archive:r", "path": str(path)}) == "same"
+    assert state({"kind": "archive", "key": "archive:r", "path": str(path), "beside": ""}) == "same"
 
 
 def entry(name: str, link: str = "", kind: bytes = tarfile.SYMTYPE) -> tarfile.TarInfo:
@@ -384,3 +384,10 @@ def test_units_are_read_anew_only_when_one_has_changed(
     assert systemd.settled(UP, a_file(folder / "x.service.d" / "holdfast.conf", "1")) == ["daemon-reload"]
     # An apply that was cut off after it wrote the file.
     assert systemd.settled(UP | {"NeedDaemonReload": "yes"}) == ["daemon-reload"]
+
+
+def test_a_package_whose_installation_was_cut_off_is_not_taken_for_installed() -> None:
+    part = {"kind": "package", "key": "package:dpkg", "name": "dpkg", "unit": "", "masked": False}
+    assert state(part) == "same"
+    write_ledger(read_ledger() | {"installing": ["dpkg"]})
+    assert state(part) == "differs"

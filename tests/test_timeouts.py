@@ -118,7 +118,7 @@ def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest
     monkeypatch.setattr(basics, "run", lambda *_: said)
     with pytest.raises(Unanswered, match="systemctl show"):
         look.look_at_systemd({"unit": [{"name": "x.service", "running": True}]})
-    found = survey.answer({"probes": [], "packages": {"x.service": ["x"]}})
+    found = survey.answer({"probes": [], "archives": {}, "packages": {"x.service": ["x"]}})
     assert found["unanswered"]
     assert not found["idle"]
 

@@ -70,3 +70,24 @@ def test_a_sick_release_goes_back_by_itself(cluster: LabCluster, measured: Measu
     assert_no_request_failed(shop, measured)
     assert cluster.data("plan")["changes"] == []
     assert cluster.drained() == ""
+
+
+def test_a_damaged_release_is_noticed_and_mended(cluster: LabCluster) -> None:
+    host, current = cluster.hosts[-1], "/opt/holdfast/app/current/"
+    sums = ("sh", "-c", 'cd "$0" && find . -name "*.py" -type f -exec sha256sum {} + | sort', current)
+    started = ("systemctl", "show", "--property=InvocationID", "app.service")
+    sound, before = cluster.inside(host, *sums), {each: cluster.inside(each, *started) for each in cluster.hosts}
+    # As a power cut leaves them. The running application has read them already, so no probe notices.
+    cluster.inside(host, "find", current, "-name", "*.py", "-type", "f", "-exec", "truncate", "--size=0", "{}", "+")
+    try:
+        sick = {each["name"]: each["reason"] for each in cluster.status()["members"] if each["component"] == "app"}
+        assert [name for name, reason in sick.items() if "damaged or missing" in reason] == [f"app@{host}"]
+        (change,) = cluster.data("plan", expect=None)["changes"]
+        assert (change["member"], change["effect"]) == (f"app@{host}", "restart")
+        assert "damaged or missing" in change["what"]
+    finally:
+        cluster.holdfast("apply", "-y")
+    assert cluster.inside(host, *sums) == sound
+    assert [each for each in cluster.hosts if cluster.inside(each, *started) != before[each]] == [host]
+    assert cluster.data("plan")["changes"] == []
+    cluster.healthy()

@@ -95,12 +95,14 @@ class Archive:
     """The content of a `Source` (``source`` is its name) unpacked into a directory that is made once, whole.
 
     ``beside``: another one, whose directories are found in it, too, where it has none of that name.
+    One whose files are damaged is unpacked anew; if a `Link` leads to it, that restarts ``unit``.
     """
 
     path: str
     source: str
     digest: str
     beside: str = ""
+    unit: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,14 +16,14 @@ from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
 # Each request carries the modules that it needs, and no more: looking is frequent, and must stay cheap.
-_PARTS = ("basics", "ledger", "names", "certificates", "units", "look")
+_PARTS = ("basics", "ledger", "names", "certificates", "units", "pieces", "manifests", "look")
 _MODULES = {
     "look": (*_PARTS, "entry"),
     "act": (*_PARTS, "packages", "act", "entry"),
     "retire": (*_PARTS, "packages", "act", "retire", "entry"),
-    "unpack": ("basics", "ledger", "archives", "pieces", "unpack", "entry"),
+    "unpack": ("basics", "ledger", "archives", "pieces", "manifests", "unpack", "entry"),
     "observe": ("basics", "observe", "entry"),
-    "survey": ("basics", "observe", "units", "survey", "entry"),
+    "survey": ("basics", "observe", "units", "pieces", "manifests", "survey", "entry"),
     "evidence": ("basics", "connect", "evidence", "entry"),
     "connect": ("basics", "connect", "entry"),
     "audit": ("basics", "audit", "entry"),
@@ -31,12 +31,12 @@ _MODULES = {
     "hold": ("basics", "ledger", "task", "hold", "entry"),
     "task": ("basics", "task", "entry"),
     "state": ("basics", "ledger", "archives", "state", "entry"),
-    "build": (*_PARTS, "packages", "archives", "pieces", "unpack", "build", "entry"),
+    "build": (*_PARTS, "packages", "archives", "unpack", "build", "entry"),
     "storage": (*_PARTS, "packages", "storage", "entry"),
     "fault": ("basics", "switch", "fault", "entry"),
     "watch": ("basics", "observe", "neighbours", "watch", "entry"),
 }
-_WITHOUT_FILES = ("observe", "survey", "evidence", "connect", "usage", "watch")
+_WITHOUT_FILES = ("observe", "evidence", "connect", "usage", "watch")
 # The first line of standard input holds the modules and the request; what follows it is left for them to read.
 _BOOT = (
     "import sys,json,types,zlib,base64\n"

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from dataclasses import replace
 from itertools import dropwhile
 from types import MappingProxyType
 from typing import Any
@@ -69,8 +70,12 @@ async def prepare(site: Site, plan: Plan) -> None:
 
 
 async def _deliver(site: Site, plan: Plan) -> None:
-    """Bring new releases to all hosts at once: nobody is out of use while one is on its way."""
-    await act_on_hosts(site, _wanted(site, plan, lambda part: isinstance(part, Archive)))
+    """Bring new releases to all hosts at once: nobody is out of use while one is on its way.
+
+    A damaged one that is live waits for its member's turn.
+    """
+    quiet = replace(plan, changes=tuple(change for change in plan.changes if not _interrupts([change])))
+    await act_on_hosts(site, _wanted(site, quiet, lambda part: isinstance(part, Archive)))
 
 
 def _wanted(site: Site, plan: Plan, chosen: Callable[[Part], bool]) -> Requests:
@@ -348,7 +353,7 @@ async def _unpack(site: Site, host: str, archive: Archive) -> None:
     wire, packed = site.fleet.wires[host], site.packed(archive.digest)
     try:
         await delivery.send_pieces(host, wire, archive.path, pieces_of(packed), site.packed, site.tell)
-        await delivery.send(wire, packed, path=archive.path, beside=archive.beside)
+        await delivery.send(wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit)
     except (AskError, WireError) as error:
         raise RunError(f"{host}: {error}") from error
 

@@ -9,8 +9,8 @@ from holdfast.design.design import Design
 from holdfast.design.judge import UNREACHABLE, warned
 from holdfast.model.backup import Backups, merged
 from holdfast.model.member import Member
-from holdfast.model.parts import Package, Part, Unit
-from holdfast.model.watch import PATIENCE, Output, Probe, Reading, State, reading_of, worst
+from holdfast.model.parts import Archive, Package, Part, Unit
+from holdfast.model.watch import PATIENCE, SEVERITY, Output, Probe, Reading, State, reading_of, worst
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
 from holdfast.runner.manifest import is_on_servers, to_look
@@ -18,6 +18,7 @@ from holdfast.runner.plan import HostState
 from holdfast.wire.base import Wire, WireError
 
 OUTDATED = "an older version runs than is installed: holdfast apply restarts it, one member at a time"
+UNCHECKED = "an earlier version of Holdfast unpacked its release: holdfast apply checks the files"
 
 T = TypeVar("T")
 Connect = Callable[[str], Awaitable[Wire]]
@@ -128,13 +129,15 @@ def _and_silent(
 
 
 async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
-    """Return the reading of all members as `observe` does, and what no probe notices: how their units are."""
+    """Return the reading of all members as `observe` does, and what no probe notices: their units and releases."""
 
     async def one(host: str, wire: Wire) -> dict[Member, Reading]:
         members = design.on(host)
         units = {each: read_at_start(design.parts[each]) for each in members}
         packages = {unit: names for own in units.values() for unit, names in own.items()}
-        request = {"probes": probes_to_run(design, members), "packages": packages}
+        archives = [(each, part) for each in members for part in design.parts[each] if isinstance(part, Archive)]
+        request: Data = {"probes": probes_to_run(design, members), "packages": packages}
+        request["archives"] = {part.path: part.beside for _, part in archives}
         answer = await agent.ask(wire, "survey", request)
         found = readings_of(design, members, answer["probes"])
         for member, own in units.items():
@@ -146,10 +149,23 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
                 found[member] = replace(found[member], state=State.DEGRADED, reason=f"{idle[0]} does not run")
             if own and "unanswered" in answer and found[member].state is State.OK:
                 found[member] = replace(found[member], state=State.UNKNOWN, reason=answer["unanswered"])
+        for member, part in archives:
+            found[member] = with_release(found[member], part.path, answer["archives"].get(part.path, {}))
         return found
 
     answers, failures = await each_host(fleet, one)
     return _and_silent(design, fleet, answers.values(), failures)
+
+
+def with_release(reading: Reading, path: str, state: Data) -> Reading:
+    """Return a reading with what a server says of the files of a release: no probe opens them all."""
+    if state.get("unchecked"):
+        return reading if UNCHECKED in reading.warning else warned(reading, UNCHECKED)
+    if not state.get("live"):
+        return reading
+    reason = "; ".join(filter(None, (f"{path} is not as it was released ({state['why']})", reading.reason)))
+    worse = max(reading.state, State.DEGRADED, key=SEVERITY.index)
+    return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it anew, one host at a time")
 
 
 async def kept(design: Design, fleet: Fleet, thorough: bool) -> tuple[Backups, ...]:

@@ -10,7 +10,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.design.render import sentence
 from holdfast.model.member import Member
-from holdfast.model.parts import Effect, File, Link, Part, Step, Unit, key_of, readable, value, values_in
+from holdfast.model.parts import Archive, Effect, File, Link, Part, Step, Unit, key_of, readable, value, values_in
 from holdfast.model.watch import Reading
 from holdfast.runner.manifest import is_on_servers
 
@@ -166,10 +166,14 @@ def _change(member: Member, part: Part, host_state: HostState, hidden: Mapping[s
 
 
 def _effect(member: Member, part: Part, host_state: HostState) -> Effect:
-    # A unit that does not run cannot be interrupted.
-    if isinstance(part, (File, Link)) and part.unit:
+    if isinstance(part, (File, Link, Archive)) and part.unit:
         unit = host_state.states.get(f"unit:{part.unit}", {"state": "same"})
-        return part.effect if unit["state"] == "same" or unit.get("active") else Effect.NONE
+        # A unit that does not run cannot be interrupted.
+        if unit["state"] != "same" and not unit.get("active"):
+            return Effect.NONE
+        if isinstance(part, Archive):
+            return Effect.RESTART if host_state.states[key_of(part)].get("live") else Effect.NONE
+        return part.effect
     return part.effect if isinstance(part, Step) and _runs(member, host_state) else Effect.NONE
 
 

@@ -19,9 +19,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.host.files import move, replace
 from holdfast.model.backup import STATE, StateCopy
 from holdfast.model.parts import Directory, put_values
-from holdfast.host.files import move, replace
 from holdfast.runner import agent, sealing
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.archives import extract_here

@@ -174,8 +174,8 @@ def _release(context: Context) -> tuple[Part, ...]:
     root = home(context.layer)
     (own, needed), (folder, beside) = contents(source.digest), places(root, source.digest)
     return (
-        *((Archive(beside, source.name, needed),) if needed else ()),
-        Archive(folder, source.name, own, beside),
+        *((Archive(beside, source.name, needed, unit=unit(context.layer)),) if needed else ()),
+        Archive(folder, source.name, own, beside, unit(context.layer)),
         *before_release(context, source, runner(context.layer)),
         Link(f"{root}/current", folder, unit=unit(context.layer), effect=Effect.RESTART),
     )

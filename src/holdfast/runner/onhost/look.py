@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import files
+from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.basics import Data, Failed, ask, unit_facts
 from holdfast.runner.onhost.certificates import filled, look_certificates, paths_of
 from holdfast.runner.onhost.ledger import read_ledger
@@ -44,6 +45,7 @@ def answer(request: Data) -> Data:
         steps = [(part["key"], pool.submit(look_step, part)) for part in (*of.pop("step", []), *of.pop("once", []))]
         foreign_services = pool.submit(foreign, **request["wanted"], ledger=ledger) if "wanted" in request else None
         facts: Data = {"packages": installed_packages(), "loose": told_by(of.get("package", []), loose_units(ledger))}
+        facts["installing"] = ledger["installing"]
         wanted = {part["path"] for part in parts if part["kind"] in ("file", "link")}
         own = of.pop("certificate", [])
         wanted |= {str(path) for part in own for path in paths_of(part["name"])}
@@ -95,6 +97,8 @@ def look_package(part: Data, facts: Data) -> Data:
     if part["name"] not in facts["packages"]:
         needless = part.get("physical_only") and not ask(["systemd-detect-virt", "--quiet"])["exit_code"]
         return {} if needless else {"state": "absent"}
+    if part["name"] in facts["installing"]:
+        return {"state": "differs", "why": "its installation was cut off"}
     loose = facts["loose"].get(part["name"], [])
     return {"state": "differs", "why": f"would start {', '.join(loose)} beside ours"} if loose else {}
 
@@ -170,8 +174,8 @@ def look_file(part: Data, facts: Data) -> Data:
 
 
 def look_archive(part: Data, facts: Data) -> Data:
-    """Unpacked or not; the directory is made whole by a rename, so its being there is enough."""
-    return {} if files.is_folder(Path(part["path"])) else {"state": "absent"}
+    """There with the files that it came with, or not."""
+    return manifests.state_of(Path(part["path"]), part["beside"])
 
 
 def look_link(part: Data, facts: Data) -> Data:

@@ -16,21 +16,25 @@ from pathlib import Path
 from typing import IO
 
 from holdfast.host.files import (
-    drafted,
+    digest_of,
+    flush,
     hard_link,
     is_file,
     is_folder,
     link,
     link_mark,
     make_folder,
+    move,
     reading,
     remove,
     replacing,
+    scratch,
 )
+from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.archives import extract, received
 from holdfast.runner.onhost.basics import Data, Failed
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
-from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES
+from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES, piece_name
 
 ARCHIVES_KEPT = 5
 _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
@@ -39,12 +43,12 @@ _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 def answer(request: Data) -> Data:
     """Unpack an archive of ``size_bytes`` into the directory ``path``, or one with a single ``piece`` beside it.
 
-    Or say which of the ``pieces`` are ``missing``. Raises Failed.
+    Or say which of the ``pieces`` are ``missing``, or damaged. Raises Failed.
     """
     path = Path(request["path"])
     pieces = path.parent / PIECES
     if "pieces" in request:
-        return {"missing": [name for name in request["pieces"] if not is_file(pieces / name)]}
+        return {"missing": [name for name in request["pieces"] if not is_sound(pieces / name)]}
     make_room()
     # The home of all releases: who may read it besides root is said by the design, when its user is there.
     if not is_folder(path.parent.parent):
@@ -63,6 +67,11 @@ def answer(request: Data) -> Data:
     return {}
 
 
+def is_sound(piece: Path) -> bool:
+    """Return whether a piece is what its name says: what damages a release damages the pieces that it shares."""
+    return is_file(piece) and piece_name(digest_of(piece), piece.stat().st_mode) == piece.name
+
+
 def put(piece: Path, file: IO[bytes]) -> None:
     """Put a piece in place, whole or not at all. Raises Failed for one that is not what its name says."""
     whole = hashlib.sha256()
@@ -71,7 +80,7 @@ def put(piece: Path, file: IO[bytes]) -> None:
         data = archive.extractfile(member) if member and PIECE.fullmatch(piece.name) else None
         if member is None or data is None:
             raise Failed(f"{piece.name} is no piece of a release")
-        with replacing(piece, 0o755 if member.mode & 0o100 else 0o644, os.geteuid(), os.getegid()) as fresh:
+        with replacing(piece, 0o755 if piece.name.endswith("x") else 0o644, os.geteuid(), os.getegid()) as fresh:
             while block := data.read(_BLOCK_BYTES):
                 whole.update(block)
                 fresh.write(block)
@@ -80,21 +89,39 @@ def put(piece: Path, file: IO[bytes]) -> None:
 
 
 def unpack(ledger: Data, part: Data, file: IO[bytes]) -> None:
-    """Unpack an archive beside its place, then rename: it is there whole or not at all."""
+    """Unpack an archive beside its place, then rename: it is there whole or not at all. A sound one there stays."""
     path = Path(part["path"])
     pieces = path.parent / PIECES
-    with drafted(path) as fresh:
+    with scratch(path.parent) as fresh:
         with tarfile.open(fileobj=file) as archive:
             names = pieces_in(archive)
             extract_with_bundles(archive, fresh, names, pieces)
         for name, piece in names.items():
             hard_link(fresh / name, pieces / piece)
-        for each in Path(part["beside"]).iterdir() if part["beside"] else ():
-            if each.is_dir() and not os.path.lexists(fresh / each.name):
-                link(fresh / each.name, str(each))
+        for each in manifests.lacking_links(fresh, part["beside"]):
+            link(fresh / each.name, str(each))
         make_folder(fresh, 0o755, os.geteuid(), os.getegid())
+        # Nobody knew whether it is damaged, so nobody has taken its host out of use. The next look will know.
+        spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
+        manifests.keep(path, manifests.manifest_of(fresh))
+        if not spared and manifests.state_of(path, ""):
+            put_in_place(ledger, part, fresh)
     ledger["archives"] = [*(each for each in ledger["archives"] if each != part["path"]), part["path"]]
     forget_archives(ledger)
+
+
+def put_in_place(ledger: Data, part: Data, fresh: Path) -> None:
+    """Let a directory take the place of an archive; who runs from there is owed a restart before."""
+    path = Path(part["path"])
+    if manifests.is_live(path) and part["unit"]:
+        ledger["owed"][part["unit"]] = "restart"
+        write_ledger(ledger)
+    # Now, so that the place is empty for a moment only.
+    flush(fresh)
+    with scratch(path.parent) as aside:
+        if os.path.lexists(path):
+            move(path, aside / path.name)
+        move(fresh, path)
 
 
 def extract_with_bundles(archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces: Path) -> None:
@@ -123,4 +150,5 @@ def forget_archives(ledger: Data) -> None:
     for path in ledger["archives"][:-ARCHIVES_KEPT]:
         if link_mark(path) not in linked:
             remove(Path(path))
+            manifests.forget(Path(path))
             ledger["archives"].remove(path)
