@@ -225,7 +225,7 @@ def test_the_newest_state_comes_back_without_the_key_of_the_backups(
     assert "why" not in change(current="second", new="another")
     assert len(list((tmp_path / "storage/backups/blog/sealed/snapshots").iterdir())) == 1
     (tmp_path / "KEY").write_text("that of a cluster which was set up without join")
-    assert "wrong password" in change(current="knows nothing of these backups")["why"]
+    assert change(current="knows nothing of these backups")["foreign"]
     assert fetched(server, tmp_path) == {"current": "second", "new": "another"}
     silent.set()
     with pytest.raises(subprocess.CalledProcessError):

@@ -40,6 +40,8 @@ SPOOL = "/var/spool/pgbackrest"
 MISSED = f"{SPOOL}/missed"
 # What the last upkeep found.
 NOTE = f"{SPOOL}/note.json"
+# What came of copying the cluster's state into each repository.
+SENT = f"{SPOOL}/state.json"
 # So full may the disk of a leader become by log that no repository takes.
 FULL_PERCENT = 85
 # What came of restoring backups here.

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.watch import Output, Reading, State, state_fault
 
 # A repository that was away for a moment gets what it missed within half a minute.
 WAITS_S = 120
@@ -15,8 +15,11 @@ OLD_S = 30 * 3600
 SILENT_S = 600
 
 
-def read_backup(output: Output) -> Reading:
-    """Read lines of ``SUBJECT KEY=VALUE``; the last one is the host's clock."""
+def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
+    """Read lines of ``SUBJECT KEY=VALUE``; the last one is the host's clock.
+
+    ``places``: where the repositories are that the host looks after, by number.
+    """
     pairs = [line.partition("=") for line in output.stdout.splitlines()]
     found = {name: each for name, _, each in pairs}
     if output.exit_code or "clock now" not in found:
@@ -25,7 +28,9 @@ def read_backup(output: Output) -> Reading:
     note: Mapping[str, Any] = json.loads(found.get("upkeep note", "{}"))
     notes: Mapping[str, Any] = json.loads(found.get("proofs notes", "{}"))
     proofs = [(name, each) for name, every in notes.items() for each in every.values()]
+    sent: Mapping[str, Any] = json.loads(found.get("upkeep sent", "{}"))
     wrong = (
+        *filter(None, (state_fault(place, sent.get(number, {})) for number, place in places.items())),
         *_log(found, now),
         *(_backups(note, found["upkeep state"], now) if "upkeep state" in found else ()),
         *_failed_proofs(proofs),

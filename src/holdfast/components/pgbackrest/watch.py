@@ -1,6 +1,8 @@
 """Whether the log is handed over, and whether backups are made."""
 
-from holdfast.components.pgbackrest.build import MISSED, NOTE, PROOFS, SERVER, SPOOL, UPKEEP, here
+from functools import partial
+
+from holdfast.components.pgbackrest.build import MISSED, NOTE, PROOFS, SENT, SERVER, SPOOL, UPKEEP, here
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.component import Context
@@ -15,18 +17,21 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Ask the leader's host for log that waits, and the host of a repository for its backups."""
     if not context.bound(WalTerms):
         return ()
+    own = served(context.spec, context.layer, context.host.name)
     # The text itself travels: a file would be missing on servers that an older version has set up.
     script = render(
         __package__,
         "probe.sh.j2",
         databases=here(context),
-        own=served(context.spec, context.layer, context.host.name),
+        own=own,
         standby=STANDBY if context.spec.sites else "",
         note=NOTE,
+        sent=SENT,
         proofs=PROOFS,
         upkeep=UPKEEP,
         missed=MISSED,
         spool=SPOOL,
         repositories=repositories(context.spec, context.layer),
     )
-    return (Probe("backup", ("sh", "-c", script), read_backup, units=(SERVER, UPKEEP)),)
+    read = partial(read_backup, places={str(each.number): each.place for each in own})
+    return (Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP)),)

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.watch import Output, Reading, State, state_fault
 
 # Made once an hour; a large one takes its time.
 OLD_S = 4 * 3600
@@ -24,7 +24,7 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
     wrong = (
         *(_late(note, now) if saves else ()),
         *(each["why"] for each in checks.values() if each["why"]),
-        *(f"{place} lacks the cluster's state, with the key of the backups: {why}" for place, why in lacking if why),
+        *filter(None, lacking),
     )
     newest = note.get("newest", {}).values()
     facts = {"newest_backup": str(max(newest))} if newest else {}
@@ -39,13 +39,13 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
     )
 
 
-def _without_state(answer: Mapping[str, Any], storages: Sequence[str]) -> list[tuple[str, str]]:
-    """Return the storages that lack the newest state, each with the reason: "" while it may be on its way."""
+def _without_state(answer: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
+    """Return the fault of each storage that lacks the newest state: "" while it may be on its way."""
     changed, sent = answer.get("changed", 0), answer.get("sent", {})
     late = f"it was not sent since it changed at {_words(changed)}" if answer["now"] - changed > STATE_LATE_S else ""
     notes = {place: sent.get(place, {}) for place in storages}
     return [
-        (place, each.get("why", late))
+        state_fault(place, {"why": late} | each)
         for place, each in notes.items()
         if "why" in each or each.get("version", 0) < changed
     ]

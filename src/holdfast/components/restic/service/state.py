@@ -28,7 +28,7 @@ def send_state() -> None:
             send(place | {"repository": place["state"], "sealed": True})
             last = {"version": version, "to": place["state"]}
         except Failed as error:
-            last |= {"why": str(error)}
+            last |= {"why": str(error), "foreign": "wrong password" in str(error)}
         note(SENT, **{place["place"]: last})
 
 
