@@ -20,7 +20,6 @@ from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster, own_cluster
 from lab.figures import Measured
 from lab.storage import sftp_storage
-from lab.test_with_mariadb import ASK
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -33,6 +32,13 @@ layers:
   database: {engine: galera}
   uploads: {kind: files}
   backup: {}
+"""
+# Asks the application on this very host, and again after an error, as a visitor would. Arguments: path, options.
+ASK = """
+. /etc/holdfast/app-album.env
+path=$1; shift
+curl --silent --show-error --fail --max-time 20 --retry 30 --retry-delay 1 --retry-max-time 30 --retry-all-errors \
+    "$@" "http://$HOST:$PORT/$path"
 """
 # The log and the state are each sent twice a minute.
 SENT_WITHIN_S = 120.0
