@@ -1,11 +1,13 @@
 """Files of applications: who saves them, where, and which backup is taken."""
 
 import json
+import subprocess
 from typing import Any
 
 import pytest
 
 from holdfast.components.restic.inventory import read_inventory
+from holdfast.components.restic.service import places
 from holdfast.components.restic.service.restoring import newest_of
 from holdfast.design.design import Design, foresee, make_design
 from holdfast.design.errors import SpecError
@@ -102,3 +104,10 @@ def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: 
     assert newest_of("wiki", answers, 3.5) == (far, backup(2))
     assert newest_of("wiki", answers, 3.5, undo=True) == (near, backup(3, undo=True))
     assert newest_of("wiki", answers, 0.5) is None
+
+
+def test_an_error_is_told_without_its_stack_trace(monkeypatch: pytest.MonkeyPatch) -> None:
+    said = "unexpected EOF\nmain.runBackup\n\tcmd_backup.go:560\nruntime.goexit\n\truntime/asm_amd64.s:1700\n"
+    monkeypatch.setattr(places, "run", lambda *words, **_: subprocess.CompletedProcess(words, 1, "", said))
+    with pytest.raises(places.Failed, match=r"^b: unexpected EOF$"):
+        places.restic({"place": "b"}, "backup")

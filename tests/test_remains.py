@@ -3,7 +3,6 @@
 import hashlib
 import json
 import os
-import time
 from pathlib import Path
 
 import pytest
@@ -92,9 +91,7 @@ def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
         written(repository / folder)
     # So many bytes are left of each.
     broken = {written(repository / folder, left) for folder, left in (("locks", 20), ("index", 50), ("data/ab", 0))}
-    assert set(mending.damaged(repository, time.time() + 1)) == broken
-    # What is just being written is not whole yet.
-    assert not list(mending.damaged(repository, time.time() - 60))
+    assert set(mending.damaged(repository)) == broken
 
 
 def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:

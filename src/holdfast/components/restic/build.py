@@ -26,6 +26,7 @@ KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
 SOCKET, SERVER, DOOR = "restic-door.socket", "restic-server.service", "restic-door.service"
+REPOSITORY, REPOSITORY_SOCKET = "restic-repository.service", "/run/restic-repository/socket"
 TIMER, UPKEEP, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 # All that the files of an application can be: a day for each terabyte.
@@ -136,9 +137,12 @@ def _way(spec: Spec, each: Repository, host: str, kept: bool) -> dict[str, objec
 
 def _server(context: Context) -> Iterable[Part]:
     """Return what lets others save their files here: a server that runs only while somebody does."""
-    yield Package("rclone")
+    yield Package("restic-rest-server")
+    yield Package("socat")
     yield Directory(KEPT, mode=0o700)
-    for unit in (SERVER, DOOR, SOCKET):
+    # The server does not end while clients keep coming.
+    effects = {SERVER: (SERVER, Effect.RELOAD), SOCKET: (SOCKET, Effect.RESTART)}
+    for unit in (REPOSITORY, SERVER, DOOR, SOCKET):
         text = render(
             __package__,
             f"{unit}.j2",
@@ -148,9 +152,12 @@ def _server(context: Context) -> Iterable[Part]:
             folder=FOLDER,
             kept=KEPT,
             server=SERVER,
+            repository=REPOSITORY,
+            socket=REPOSITORY_SOCKET,
             program=PROGRAM,
         )
-        yield File(f"{UNITS}/{unit}", text, unit=SOCKET, effect=Effect.RESTART if unit == SOCKET else Effect.NONE)
+        affected, effect = effects.get(unit, (SOCKET, Effect.NONE))
+        yield File(f"{UNITS}/{unit}", text, unit=affected, effect=effect)
     yield Unit(SOCKET)
 
 

@@ -4,8 +4,7 @@ restic-files run            a backup of each application here into every place; 
 restic-files upkeep         the same, unless there is a new one; fails when a place did not take it, so it is tried
                             again. In the places that this host keeps, what is too old goes, once a day
 restic-files check          read those places once a week, as disks forget
-restic-files mend           remove what dead processes and power cuts have left in the place that this host keeps;
-                            for a moment when no other host sends anything
+restic-files mend           remove what dead processes and power cuts have left in the place that this host keeps
 restic-files list           what every place has, as JSON
 restic-files state          the cluster's sealed state goes to the storages that this host looks after, if it is new
 restic-files first APP [--empty]   into its folders that are empty, bring back the files that they had; --empty: a
@@ -59,7 +58,7 @@ def main() -> None:
     if given.verb == "list":
         print(json.dumps(listed()))
         return
-    if chore := {"check": check, "mend": lambda: mend(young_s=0), "state": send_state}.get(given.verb):
+    if chore := {"check": check, "mend": mend, "state": send_state}.get(given.verb):
         chore()
         return
     if given.verb == "restore":

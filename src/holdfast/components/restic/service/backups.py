@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .mending import mend
 from .notes import CHECKS, NOTE, Data, is_known, note, noted, settings
-from .places import PATIENT, Failed, NotMadeError, asked, insist, restic, snapshots, unready
+from .places import PATIENT, Failed, NotMadeError, asked, restic, snapshots, unready
 from .streams import tidy
 
 OFTEN_S = 3000.0
@@ -28,7 +28,7 @@ def back_up(name: str, places: list[Data], *marks: str, wait: str = PATIENT) -> 
     for place in places if there else ():
         words = ("backup", "--quiet", *owner, "--tag", ",".join((name, *marks)), *there)
         try:
-            insist(place, wait, *words)
+            restic(place, wait, *words)
         except Failed as error:
             wrong[place["place"]] = str(error)
     return wrong

@@ -3,7 +3,6 @@
 import hashlib
 import re
 import shutil
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -18,28 +17,23 @@ from .places import HURRIED, Failed, forget_dead, restic
 SMALL, LARGE = ("keys", "locks", "snapshots", "index"), "data"
 INDEXED = ("index", LARGE)
 NAME = re.compile("[0-9a-f]{64}")
-# What another host sends may still be on its way.
-YOUNG_S = 60.0
 
 
-def mend(young_s: float = YOUNG_S) -> None:
-    """Put aside what is damaged in the repository kept here, and remove locks of dead processes.
-
-    ``young_s``: what is younger may not be whole yet.
-    """
+def mend() -> None:
+    """Put aside what is damaged in the repository kept here, and remove locks of dead processes."""
     for place in settings()["places"]:
         root = Path(place["repository"])
         if place["here"] and root.is_dir() and any(root.iterdir()):
             try:
-                mend_one(place, root, young_s)
+                mend_one(place, root)
             except Failed as error:
                 # Whoever uses it hears the same, and tells it.
                 print(error)
 
 
-def mend_one(place: Data, root: Path, young_s: float) -> None:
+def mend_one(place: Data, root: Path) -> None:
     """Mend one repository. Raises Failed."""
-    for file in damaged(root, time.time() - young_s):
+    for file in damaged(root):
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
             files.replace(OWED, "")
@@ -76,13 +70,12 @@ def keep_spare(root: Path) -> bool:
     return whole
 
 
-def damaged(root: Path, before: float) -> Iterator[Path]:
-    """Yield the files that are not what they were written as, but for those that are younger than a moment."""
+def damaged(root: Path) -> Iterator[Path]:
+    """Yield the files that are not what they were written as."""
     named = (file for name in (*SMALL, LARGE) for file in (root / name).rglob("*") if NAME.fullmatch(file.name))
     for file in named:
         try:
-            found = file.stat()
-            if found.st_mtime < before and (not found.st_size or is_wrong(file, root)):
+            if not file.stat().st_size or is_wrong(file, root):
                 yield file
         except FileNotFoundError:
             # A lock that its owner has just removed.

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 import time
@@ -14,7 +15,6 @@ from .notes import Data
 
 ENGINE, KEY, CACHE = "restic", "/etc/restic/key", "/var/cache/restic"
 CONNECT_S = 3
-PAUSE_S = 5
 ANSWER_S = 15
 # Somebody else makes the repository right after the first start.
 MADE_WITHIN_S = 60
@@ -23,6 +23,8 @@ NOT_MADE, BUSY, INCOMPLETE = 10, 11, 3
 # What marks a backup of the state that a restore ends.
 UNDO = "undo"
 VANISHED = "no such file or directory"
+# What the engine prints after an error that it did not expect: a function, then its place in the source.
+STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # A backup waits while old ones are removed. Nobody waits for long who wants to have files back.
 PATIENT, HURRIED = "--retry-lock=15m", "--retry-lock=5s"
 # What places have, or why that is not known.
@@ -81,7 +83,7 @@ def call(place: Data, *words: str) -> tuple[list[str], dict[str, str]]:
 def restic(place: Data, *words: str, timeout_s: float | None = None, by: tuple[str, ...] = ()) -> str:
     """Return what the engine prints with the repository of a place. Raises Failed, NotMadeError, BusyError."""
     done = run(place, *words, timeout_s=timeout_s, by=by)
-    lines = done.stderr.strip().splitlines()
+    lines = STACK_FRAME.sub("", done.stderr).strip().splitlines()
     # Files come and go while they are read.
     errors = [each for each in lines if each.startswith("error: ") and VANISHED not in each]
     if done.returncode and (done.returncode != INCOMPLETE or errors):
@@ -100,17 +102,6 @@ def for_reading(place: Data) -> str:
     except BusyError:
         return "--no-lock"
     return HURRIED
-
-
-def insist(place: Data, *words: str) -> None:
-    """Run the engine, and once more when it fails: what another host is just writing there cannot be read."""
-    try:
-        restic(place, *words)
-    except BusyError:
-        raise
-    except Failed:
-        time.sleep(PAUSE_S)
-        restic(place, *words)
 
 
 def check_reachable(place: Data) -> None:
