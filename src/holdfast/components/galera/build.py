@@ -40,7 +40,7 @@ from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, literal, value
-from holdfast.model.programs import digest, launcher, package
+from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, leaves
@@ -72,6 +72,8 @@ MODULES = (
     "status",
     "store",
 )
+# `service/run.py` has the server look for programs there first.
+SST_PROGRAMS = f"{LIBRARY}/galera-sst"
 # It reads its files, says what is wrong with them, and ends.
 VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
@@ -147,6 +149,8 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Directory(CONFIGURATION),
         *certificates(context.host.name, UNIT, Effect.RELOAD),
         *tools,
+        Directory(SST_PROGRAMS),
+        File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2"), mode=0o755),
         _private(ACCOUNTS, json.dumps(passwords) + "\n"),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
         File(

@@ -23,6 +23,7 @@ from typing import Any
 from .archive import hand_over, note, noted
 from .facts import COPIES, DATA, Facts, facts_for_root
 from .kept import Goal, Kept, NoBackupError, base_of, covered, lacks_log, log_from
+from .log import LOADING
 from .peers import state_of
 from .roles import WRITER
 from .session import quoted
@@ -128,7 +129,7 @@ def start(folder: Path) -> None:
 def stop(folder: Path) -> None:
     """Stop the server of a copy, if it runs, and wait for its end. Raises Failed."""
     pid = as_server("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
-    if not pid:
+    if not is_server_of(pid, folder):
         return
     as_server("kill", pid)
     end = time.monotonic() + STOPPED_S
@@ -136,6 +137,16 @@ def stop(folder: Path) -> None:
         if time.monotonic() > end:
             raise Failed("the server of the copy does not stop")
         time.sleep(0.1)
+
+
+def is_server_of(pid: str, folder: Path) -> bool:
+    """Tell whether a process runs a copy. After a power cut its number is nobody's, or that of the real database."""
+    try:
+        return pid.isdigit() and f"--datadir={folder}".encode() in Path("/proc", pid, "cmdline").read_bytes().split(
+            b"\0"
+        )
+    except OSError:
+        return False
 
 
 def sql(socket: Path, text: str) -> str:
@@ -270,12 +281,16 @@ def bring_in(folder: Path, database: str, table: str) -> str:
         name = f"restored_{table}"
         if has_tables(live, database, name):
             raise Failed(f"there is a table {database}.{name} already: rename or drop it")
-        # The copy is thrown away: there it gets the name by which it comes back.
-        sql(folder / "socket", f"SET foreign_key_checks = 0; RENAME TABLE {named(database, table, name)}")
     sql(live, f"CREATE DATABASE IF NOT EXISTS {named(database)}")
-    load(folder / "socket", live, database, name)
     if not table:
+        load(folder / "socket", live, database, "")
         return f"{database} is back"
+    # A table gets its name when it is whole: half of one would pass for it after a power cut.
+    sql(folder / "socket", f"SET foreign_key_checks = 0; RENAME TABLE {named(database, table, LOADING)}")
+    if has_tables(live, database, LOADING):
+        sql(live, f"DROP TABLE {named(database, LOADING)}")
+    load(folder / "socket", live, database, LOADING)
+    sql(live, f"SET foreign_key_checks = 0; RENAME TABLE {named(database, LOADING, name)}")
     rows = sql(live, f"SELECT count(*) FROM {named(database, name)}")  # noqa: S608
     return f"{database}.{name} is there, with {rows} rows"
 
@@ -283,8 +298,8 @@ def bring_in(folder: Path, database: str, table: str) -> str:
 def load(source: Path, target: Path, database: str, table: str) -> None:
     """Copy a table, or all of a database, from one server to another. Raises Failed."""
     what = ("--skip-triggers", "--", database, table) if table else ("--routines", "--triggers", "--", database)
-    # No lock of a table reaches the other members.
-    how = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys")
+    # No lock of a table reaches the other members. A DROP would be the last one, which `--before-drop` looks for.
+    how = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
     dump = subprocess.Popen(
         [*AS_SERVER, "mariadb-dump", "--no-defaults", f"--socket={source}", *how, *what], stdout=subprocess.PIPE
     )

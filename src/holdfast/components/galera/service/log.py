@@ -21,8 +21,10 @@ from .kept import Goal
 INDEX = DATA / "binlog.index"
 # How a file begins is told in its first events.
 HEAD_BYTES = 1 << 16
+# What a table is called while it comes back from a backup.
+LOADING = "holdfast_loading"
 # Objects of the programs here: nobody wants these back.
-OWN = "holdfast."
+OWN = ("holdfast.", LOADING)
 
 
 def paths() -> list[Path]:
@@ -59,10 +61,15 @@ def since(opened: int, found: Iterator[dict[str, Any]]) -> list[dict[str, Any]]:
 def last_drop(domain: int) -> dict[str, Any]:
     """Return the last transaction that dropped or emptied something; nothing when none did."""
     for path in reversed(paths()):
-        found = [each for each in transactions(path.read_bytes(), domain) if each.drops and OWN not in each.drops]
+        found = [each for each in transactions(path.read_bytes(), domain) if is_loss(each.drops)]
         if found:
             return {"before": found[-1].number, "at": found[-1].at, "what": found[-1].drops}
     return {}
+
+
+def is_loss(drops: str) -> bool:
+    """Tell whether somebody may want back what a transaction has dropped."""
+    return bool(drops) and not any(name in drops for name in OWN)
 
 
 def replay(file: Path, folder: Path, number: int, goal: Goal, domain: int) -> dict[str, Any]:

@@ -63,6 +63,10 @@ def prepare(facts: Facts, note: Note) -> None:
 
 def get_data(facts: Facts, goal: Goal, kept: tuple[Kept, ...]) -> int:
     """Have the data of a moment lie beside the database; return their last transaction. Raises as `prepare`."""
+    if read_json(RESTORE).get("phase") not in (RESTORES, RESTORED):
+        # A power cut at the end of the last restore has left them. They would be taken for the present data.
+        as_server("rm", "-rf", "--", str(FORMER))
+    remove(COPY)
     number = restore(facts, COPY, goal, kept)
     stop(COPY)
     as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
@@ -110,11 +114,12 @@ def finish(facts: Facts, note: Note) -> None:
 
 
 # Both are run where the copies are, and go on where they were cut off: the names of folders say how far that was.
+# `.sst` says that the data beside it are not whole (`run.py`), so it goes with them.
 PUT_IN_PLACE = """
 set -eu
 if [ -d restored ]; then
     mkdir -p former
-    find .. -mindepth 1 -maxdepth 1 ! -name '.?*' -exec mv -t former -- {} +
+    find .. -mindepth 1 -maxdepth 1 '(' ! -name '.?*' -o -name .sst ')' -exec mv -t former -- {} +
     sync -f .
     mv restored fresh
     sync -f .

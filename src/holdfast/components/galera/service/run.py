@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, NoReturn
 
 from holdfast.host import files
@@ -35,6 +36,11 @@ from .roles import WRITER
 
 SERVER = "/usr/sbin/mariadbd"
 NOTE = DATA / "gvwstate.dat"
+# The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
+# So it stands for data that are not whole, here as well.
+UNFINISHED = ".sst"
+# That script finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
+SST_PROGRAMS = "/usr/local/lib/holdfast/galera-sst"
 # As Debian does when the package is installed.
 INSTALL = (
     "/usr/bin/mariadb-install-db",
@@ -62,6 +68,7 @@ def main(facts: Facts) -> None:
     for path in (FORCED, EMPTY, SEED_WANTED):
         path.unlink(missing_ok=True)
     wait_for_data(facts)
+    make_whole(DATA)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
     if cluster in ended and read_json(RESTORE).get("phase") in HAS_DATA:
@@ -74,6 +81,7 @@ def main(facts: Facts) -> None:
     NOTE.unlink(missing_ok=True)
     note_of_start = {"phase": BUSY, "why": starting_words(failed), "failed": failed, "begun_s": time.monotonic()}
     write_json(facts.starting, note_of_start)
+    os.environ["PATH"] = f"{SST_PROGRAMS}:{os.environ['PATH']}"
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
 
 
@@ -99,11 +107,25 @@ def starting_words(failed: int) -> str:
     return f"ends soon after each start, {failed} times in a row now"
 
 
+def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
+    """Give a member with half of its data, or none, an empty database until it gets a copy. Raises OSError."""
+    mark = data / UNFINISHED
+    # After a boot another process may have that number, and no transfer would begin until it has ended.
+    (data / "wsrep_sst.pid").unlink(missing_ok=True)
+    if mark.exists():
+        print("a copy of the data was cut off: what came of it is removed", flush=True)
+        for path in data.iterdir():
+            if not path.name.startswith(".") and path.name != "lost+found":
+                files.remove(path)
+    if not (data / "ibdata1").exists():
+        files.make_folder(mark, 0o700)
+        subprocess.run(install, check=False)
+        files.flush(data)
+        files.remove(mark)
+
+
 def recovered() -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, after a crash too. Raises OSError."""
-    if not (DATA / "ibdata1").exists():
-        # Somebody emptied the folder. The server starts with a database of its own, and gets a copy of the others'.
-        subprocess.run(INSTALL, check=False)
     done = subprocess.run([SERVER, "--wsrep-recover", "--disable-log-error"], capture_output=True, text=True)
     found = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", done.stderr)
     if done.returncode or not found:

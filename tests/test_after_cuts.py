@@ -1,0 +1,79 @@
+"""What a power cut leaves of a state transfer, a restored copy, a patch or a new user is noticed, and mended."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.galera.build import SST_PROGRAMS
+from holdfast.components.galera.service import copies, log, run
+from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
+from holdfast.host import files
+from holdfast.model.templates import render
+
+
+def lay(folder: Path, *names: str) -> None:
+    for name in names:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).touch()
+
+
+def names_in(folder: Path) -> set[str]:
+    return {path.name for path in folder.iterdir()}
+
+
+@pytest.fixture(autouse=True)
+def _no_flush(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would wait for all that this computer has written."""
+    monkeypatch.setattr(files, "flush", lambda *_: None)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (("ibdata1", "shop/orders.ibd", "wsrep_sst.pid"), {"ibdata1", "shop"}),
+        (("ibdata1", "shop/orders.ibd", ".sst/undo001", ".copies/open/x"), {"installed", ".copies"}),
+        (("shop/orders.ibd",), {"installed", "shop"}),
+    ],
+)
+def test_only_data_of_an_unfinished_transfer_are_removed(
+    tmp_path: Path, before: tuple[str, ...], after: set[str]
+) -> None:
+    lay(tmp_path, *before)
+    # Meanwhile the data count as unfinished.
+    run.make_whole(tmp_path, ("sh", "-c", 'cd "$0" && test -d .sst && touch installed', str(tmp_path)))
+    assert names_in(tmp_path) == after
+
+
+def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) -> None:
+    lay(tmp_path, "half", ".sst/other-half", ".copies/restored/new")
+    for script, left in ((PUT_IN_PLACE, {"new"}), (TAKE_BACK, {"half", ".sst"})):
+        subprocess.run(["sh", "-c", script.replace("sync -f", ":")], cwd=tmp_path / ".copies", check=True)
+        assert names_in(tmp_path) - {".copies"} == left
+
+
+@pytest.mark.parametrize(("verb", "first"), [("--move-back", ["-f /var/lib/mysql"]), ("--backup", [])])
+def test_a_transfer_is_flushed_before_it_is_put_in_place(verb: str, first: list[str]) -> None:
+    assert SST_PROGRAMS == run.SST_PROGRAMS
+    script = render("holdfast.components.galera", "mariadb-backup.sh.j2")
+    told = script.replace("sync -f", "echo -f").replace("/usr/bin/mariadb-backup", "echo")
+    said = subprocess.check_output(["sh", "-c", told, "sh", "--defaults-file=x", verb], text=True)
+    assert said.splitlines() == [*first, f"--defaults-file=x {verb}"]
+
+
+def test_the_number_of_a_dead_copy_is_not_taken_for_its_server(tmp_path: Path) -> None:
+    argv = [sys.executable, "-c", "print(flush=True); input()", f"--datadir={tmp_path}"]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout
+        process.stdout.readline()
+        assert copies.is_server_of(str(process.pid), tmp_path)
+        process.communicate(b"\n")
+    assert not any(copies.is_server_of(str(pid), tmp_path) for pid in (process.pid, os.getpid(), "", "\0\0"))
+
+
+def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
+    assert log.is_loss("DROP TABLE precious in shop")
+    assert not log.is_loss(f"DROP TABLE shop.{log.LOADING}")
+    assert not log.is_loss("")
