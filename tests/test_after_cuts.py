@@ -10,6 +10,8 @@ import pytest
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.service import copies, log, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
+from holdfast.components.postgres.service import copy
+from holdfast.components.postgres.service.upkeep import why_beyond_repair
 from holdfast.host import files
 from holdfast.model.templates import render
 
@@ -71,6 +73,16 @@ def test_the_number_of_a_dead_copy_is_not_taken_for_its_server(tmp_path: Path) -
         assert copies.is_server_of(str(process.pid), tmp_path)
         process.communicate(b"\n")
     assert not any(copies.is_server_of(str(pid), tmp_path) for pid in (process.pid, os.getpid(), "", "\0\0"))
+
+
+def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
+    (tmp_path / "postmaster.pid").write_text(f"{os.getpid()}\n")
+    copy.stop(tmp_path)
+    assert not names_in(tmp_path)
+
+
+def test_a_replica_whose_rewind_was_cut_off_is_copied_anew() -> None:
+    assert "cut off" in why_beyond_repair('FATAL:  invalid data in file "backup_label"')
 
 
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:

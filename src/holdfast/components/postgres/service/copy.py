@@ -21,6 +21,7 @@ from typing import Any
 
 from .giving import give
 from .sessions import Failed, owner_of, run, sql, way
+from .start import forget_dead_postmaster
 
 RUNTIME = Path("/run/postgresql")
 # Whatever the copy is told by its own files: it follows nobody, and nothing of it reaches production's archive.
@@ -154,6 +155,8 @@ def last_words(log: str) -> str:
 
 def stop(data: Path) -> None:
     """Stop the copy, cleanly, if it runs. Raises Failed."""
+    # After a power cut its number is nobody's, or that of a process of production.
+    forget_dead_postmaster(data)
     if (data / "postmaster.pid").exists():
         run(data, "pg_ctl", "stop", "-s", "-m", "fast", "-t", str(STOP_S), "-D", str(data))
 

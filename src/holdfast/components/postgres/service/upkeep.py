@@ -35,6 +35,7 @@ BEYOND_REPAIR = {
     r"invalid (primary )?checkpoint record": "its own log is gone or damaged",
     r"WAL ends before (end of online backup|consistent recovery point)": "its own log ends too early",
     r"incorrect checksum in control file": "its control file is damaged",
+    r'invalid data in file "backup_label"': "a copy or a rewind was cut off",
     # Patroni's own.
     r"system ID is invalid; consider doing reinitialize": "its control file is gone or damaged",
 }
