@@ -10,6 +10,7 @@ import pytest
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.service import copies, log, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
+from holdfast.components.patcher.service import host
 from holdfast.components.postgres.service import copy
 from holdfast.components.postgres.service.upkeep import why_beyond_repair
 from holdfast.host import files
@@ -89,3 +90,22 @@ def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
     assert log.is_loss("DROP TABLE precious in shop")
     assert not log.is_loss(f"DROP TABLE shop.{log.LOADING}")
     assert not log.is_loss("")
+
+
+def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(host, "STATE", tmp_path)
+    seen = []
+
+    def attempt(*, fails: bool) -> None:
+        with host.unflushed("installing") as cut:
+            seen.append((cut, bool(host.load("installing"))))
+            if fails:
+                raise host.Failed
+
+    for record in ({}, {"boot": "an earlier one"}):
+        host.save("installing", record)
+        with pytest.raises(host.Failed):
+            attempt(fails=True)
+        attempt(fails=False)
+        assert not host.load("installing")
+    assert seen == [(False, True), (False, True), (True, True), (True, True)]

@@ -15,9 +15,9 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.model.updates import Update, read_updates
 
-from .host import STATE, Data, Failed, load, run, save, say
+from .host import STATE, Data, Failed, load, run, save, say, unflushed
 
-KEPT = STATE / "former"
+KEPT, LISTS = STATE / "former", Path("/var/lib/apt/lists")
 # needrestart's hook would restart sshd after every step, until systemd gives it up.
 ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1", "LC_ALL": "C.UTF-8"}
 LOCKED_S, DOWNLOAD_S = 300.0, 3600.0
@@ -42,6 +42,14 @@ def installed() -> list[Data]:
 
 def fetch_lists() -> None:
     """Fetch apt's lists. Raises Failed, also for a mirror that is away: old lists would read as "no updates"."""
+    with unflushed("fetching") as cut:
+        # So would empty ones, and apt fetches none anew while their index is the mirror's.
+        for path in LISTS.glob("*_*") if cut else ():
+            files.discard(path)
+        _update()
+
+
+def _update() -> None:
     end_s = time.monotonic() + LOCKED_S
     while True:
         try:
@@ -120,12 +128,24 @@ def install(updates: Sequence[Update], back: bool, silence_s: float) -> None:
         there = {each["name"] for each in installed()}
         former = [str(_kept(each)) for each in updates if each.old]
         added = [f"{each.name}-" for each in updates if not each.old and each.name in there]
-        _watch((*INSTALL, "--allow-downgrades", "--allow-change-held-packages", "--", *former, *added), silence_s)
+        words = ("--allow-downgrades", "--allow-change-held-packages", "--", *former, *added)
     else:
-        _watch((*INSTALL, "--no-remove", "--", *(each.pinned for each in updates)), silence_s)
+        words = ("--no-remove", "--", *(each.pinned for each in updates))
+    _install(words, silence_s)
     if names := [each.name for each in updates if (each.name in automatic if each.old else not back)]:
         run("apt-mark", "auto", *names)
     save("automatic", {})
+
+
+def _install(words: Sequence[str], silence_s: float) -> None:
+    """Have apt install. After a power cut a package may count as installed and have empty files. Raises Failed."""
+    with unflushed("installing") as cut:
+        if cut:
+            say("the installation was cut off: it is made again")
+            # apt reinstalls nothing that is only unpacked; and this fails for what is half installed.
+            with suppress(Failed):
+                _watch((*INSTALL, *words), silence_s)
+        _watch((*INSTALL, *(("--reinstall",) if cut else ()), *words), silence_s)
 
 
 def _watch(argv: Sequence[str], silence_s: float) -> None:

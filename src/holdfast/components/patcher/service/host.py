@@ -3,7 +3,8 @@
 
 import json
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG = STATE / "log"
 # There from the last look before a turn until its end: operators and other hosts keep off meanwhile.
 CLAIM = Path("/run/holdfast-patch/turn")
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 Data = dict[str, Any]
 
 
@@ -79,6 +81,28 @@ def save(name: str, record: Data) -> None:
 def forget(name: str) -> None:
     """Remove a record."""
     files.remove(STATE / f"{name}.json")
+
+
+@contextmanager
+def unflushed(name: str) -> Iterator[bool]:
+    """Run a block whose programs flush nothing, and flush after it. Yields whether a power cut ended it last time."""
+    boot = BOOT_ID.read_text()
+    cut = load(name).get("boot", boot) != boot
+    if not cut:
+        save(name, {"boot": boot})
+    try:
+        yield cut
+    except Failed:
+        # What a cut has left is not mended yet.
+        if not cut:
+            _flushed(name)
+        raise
+    _flushed(name)
+
+
+def _flushed(name: str) -> None:
+    files.flush(*files.SYSTEM)
+    forget(name)
 
 
 def say(text: str) -> None:
