@@ -1,6 +1,7 @@
 """What a power cut leaves of a state transfer, a restored copy, a patch or a new user is noticed, and mended."""
 
 import os
+import pwd
 import subprocess
 import sys
 from pathlib import Path
@@ -15,6 +16,7 @@ from holdfast.components.postgres.service import copy
 from holdfast.components.postgres.service.upkeep import why_beyond_repair
 from holdfast.host import files
 from holdfast.model.templates import render
+from holdfast.runner.onhost.look import lacks_group
 
 
 def lay(folder: Path, *names: str) -> None:
@@ -109,3 +111,8 @@ def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: 
         attempt(fails=False)
         assert not host.load("installing")
     assert seen == [(False, True), (False, True), (True, True), (True, True)]
+
+
+def test_a_user_without_its_group_is_noticed() -> None:
+    assert not lacks_group(pwd.getpwuid(0))
+    assert lacks_group(pwd.struct_passwd(("half-made", "x", 64123, 64123, "", "/", "")))

@@ -12,7 +12,7 @@ from holdfast.host import files
 from holdfast.runner.onhost.basics import TIMED_OUT, Data, Failed, ask, last_words, must, run, say, unit_states
 from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
 from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
-from holdfast.runner.onhost.look import look_unit, look_user
+from holdfast.runner.onhost.look import lacks_group, look_unit, look_user
 from holdfast.runner.onhost.packages import install
 
 # An engine may start a server of its own to try its files.
@@ -143,6 +143,8 @@ def add_user(part: Data) -> None:
         if part["number"] and is_free(part["number"]):
             words += ["--uid", str(part["number"])]
         must(["useradd", *words, name])
+    elif lacks_group(user := pwd.getpwnam(name)):
+        must(["groupadd", "--system", "--gid", str(user.pw_gid), name])
     for group in part["groups"]:
         must(["usermod", "--append", "--groups", group, name])
     say(event="done", key=part["key"])

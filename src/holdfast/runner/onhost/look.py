@@ -115,11 +115,18 @@ def told_by(packages: list[Data], loose: dict[str, list[str]]) -> dict[str, list
 def look_user(part: Data, facts: Data) -> Data:
     """There and in its groups or not."""
     try:
-        pwd.getpwnam(part["name"])
+        user = pwd.getpwnam(part["name"])
     except KeyError:
         return {"state": "absent"}
+    if lacks_group(user):
+        return {"state": "differs", "why": "its own group is missing"}
     missing = [name for name in part["groups"] if part["name"] not in members_of(name)]
     return {"state": "differs", "why": f"not in group {', '.join(missing)}"} if missing else {}
+
+
+def lacks_group(user: pwd.struct_passwd) -> bool:
+    """Tell whether a user is without its own group: useradd writes that last, and the power may be cut before."""
+    return not any(user.pw_gid == each.gr_gid or user.pw_name == each.gr_name for each in grp.getgrall())
 
 
 def members_of(group: str) -> list[str]:
