@@ -1,21 +1,28 @@
 """What a power cut leaves of a state transfer, a restored copy, a patch or a new user is noticed, and mended."""
 
+import json
 import os
 import pwd
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
+from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
+from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import copies, log, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import host
 from holdfast.components.postgres.service import copy
 from holdfast.components.postgres.service.upkeep import why_beyond_repair
 from holdfast.host import files
+from holdfast.model.member import Member
 from holdfast.model.templates import render
+from holdfast.model.watch import Output
 from holdfast.runner.onhost.look import lacks_group
 
 
@@ -116,3 +123,16 @@ def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: 
 def test_a_user_without_its_group_is_noticed() -> None:
     assert not lacks_group(pwd.getpwuid(0))
     assert lacks_group(pwd.struct_passwd(("half-made", "x", 64123, 64123, "", "/", "")))
+
+
+@pytest.mark.parametrize(("handed_over", "late"), [("", ["a"]), ("3.0", ["a"]), ("7.0", []), (None, [])])
+def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: str | None, late: list[str]) -> None:
+    a, b = (Member("database", name) for name in "ab")
+    contexts: list[Any] = [SimpleNamespace(member=each, host=SimpleNamespace(name=each.host)) for each in (a, b)]
+    note = {"since": "7.0", "former": "a", "phase": recovery.HELD}
+    writer = {"phase": "ready", "position": 9, "why": "waits for b", "handed_over": handed_over}
+    readings = {
+        a: read_member(Output(7, "") if handed_over is None else Output(0, json.dumps(writer))),
+        b: read_member(Output(0, json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
+    }
+    assert [each.host for each in recovery._hold(contexts[0], contexts[1], note).late(readings)] == late

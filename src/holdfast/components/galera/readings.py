@@ -15,6 +15,8 @@ def read_member(output: Output, force: str = "") -> Reading:
     """Read what a member tells of itself. ``force``: the command by which a person lets it go on without others."""
     said = object_in(output.stdout)
     found = _read_member(output, said, force)
+    if "handed_over" in said and not found.role:
+        found = replace(found, facts={**found.facts, "handed_over": said["handed_over"] or "never"})
     if "restore" not in said:
         return found
     # How far the restore is that was begun there last.

@@ -85,8 +85,10 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
     last = context.host.name == note["former"]
 
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
-        phase = _phase(readings[one.member], note)
-        held = phase == HELD and not (readings[context.member].role or readings[context.member].timed_out)
+        phase, own = _phase(readings[one.member], note), readings[context.member]
+        # A power cut stops it as well, with log that nobody else has. A host that is gone can hand nothing over.
+        owes_log = last and own.facts.get("handed_over", note["since"]) != note["since"]
+        held = phase == HELD and not (own.role or own.timed_out or owes_log)
         return [] if held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(

@@ -18,6 +18,8 @@ COPIES = DATA / ".copies"
 FORCED = Path("/run/mysqld/forced.json")
 # Of the restore that was begun here last; root writes it, and everybody may read it.
 RESTORE = "/var/lib/galera-archive/restore.json"
+# For which restore this member, the last writer, has handed its log over.
+HANDED_OVER = "/var/lib/galera-archive/handed-over.json"
 # The histories that restores which began here have ended.
 ENDED = "/var/lib/galera-archive/ended.json"
 # When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the

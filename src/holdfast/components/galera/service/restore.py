@@ -22,7 +22,7 @@ from holdfast.host import files
 from .archive import hand_over
 from .copies import remove, restore, stop
 from .decision import RESTORES, RUNS
-from .facts import COPIES, DATA, ENDED, RESTORE, Facts, ended_here, facts_for_root, read_json, write_json
+from .facts import COPIES, DATA, ENDED, HANDED_OVER, RESTORE, Facts, ended_here, facts_for_root, read_json, write_json
 from .kept import Goal, Kept, NoBackupError
 from .peers import state_of, states
 from .store import FACTS, TOOL, Failed, as_server, everything, run
@@ -91,6 +91,7 @@ def hold(facts: Facts, note: Note) -> None:
         found = hand_over(facts, note["left"], anew=True)
         lacking = [f"{place} ({each['why']})" for place, each in found.items() if each["why"]]
         print(f"all log is handed over, but to {' and '.join(lacking)}" if lacking else "all log is handed over")
+        write_json(HANDED_OVER, {"since": note["since"]})
     run("systemctl", "start", "--no-block", UNIT)
 
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from .decision import BUSY, READY, RESTORES, RUNS
-from .facts import RESTORE, Facts, ended_here, read_facts, read_json, write_json
+from .facts import HANDED_OVER, RESTORE, Facts, ended_here, read_facts, read_json, write_json
 from .figures import QUESTION, page
 from .peers import states
 from .roles import WRITER, View, is_left_out, role_of, should_claim, view_of
@@ -161,7 +161,7 @@ class Member:
         """Return all that others may want to know."""
         starting, view = read_json(self.facts.starting), self._view
         restore = {"restore": found} if (found := read_json(RESTORE)) else {}
-        return restore | self._phase(starting, view)
+        return restore | {"handed_over": read_json(HANDED_OVER).get("since", "")} | self._phase(starting, view)
 
     def _phase(self, starting: dict[str, Any], view: View | None) -> dict[str, Any]:
         if starting.get("phase") in (READY, RESTORES):
