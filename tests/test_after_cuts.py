@@ -98,6 +98,7 @@ def test_a_replica_whose_rewind_was_cut_off_is_copied_anew() -> None:
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
     assert log.is_loss("DROP TABLE precious in shop")
     assert not log.is_loss(f"DROP TABLE shop.{log.LOADING}")
+    assert not log.is_loss(f"DROP TABLE shop.{copies.HALF}")
     assert not log.is_loss("")
 
 

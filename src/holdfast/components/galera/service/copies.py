@@ -60,6 +60,8 @@ STARTED_S, STOPPED_S = 120.0, 600.0
 SPARE_BYTES = 1 << 30
 KEPT_S = 7 * 86400
 OWN_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
+# An empty table that a database has for as long as it is not back whole.
+HALF = f"{LOADING}_database"
 Data = dict[str, Any]
 
 
@@ -275,6 +277,10 @@ def give_back(facts: Facts, goal: Goal, database: str, table: str) -> None:
 def bring_in(folder: Path, database: str, table: str) -> str:
     """Load a table of a copy, or a whole database, into the running server; say where it is. Raises Failed."""
     name, live = table, Path("/run/mysqld/mysqld.sock")
+    if not table and has_tables(live, database, HALF):
+        # Not dropped here: the application may have written to it since.
+        way = "save what was written to it since, drop it, and give the moment with --to"
+        raise Failed(f"only a part of {database} is there, from a restore that was cut off: {way}")
     if not table and has_tables(live, database):
         raise Failed(f"there is a database {database} with tables: nothing was changed")
     if table and has_tables(live, database, table):
@@ -283,7 +289,9 @@ def bring_in(folder: Path, database: str, table: str) -> str:
             raise Failed(f"there is a table {database}.{name} already: rename or drop it")
     sql(live, f"CREATE DATABASE IF NOT EXISTS {named(database)}")
     if not table:
+        sql(live, f"CREATE TABLE {named(database, HALF)} (id INT PRIMARY KEY)")
         load(folder / "socket", live, database, "")
+        sql(live, f"DROP TABLE {named(database, HALF)}")
         return f"{database} is back"
     # A table gets its name when it is whole: half of one would pass for it after a power cut.
     sql(folder / "socket", f"SET foreign_key_checks = 0; RENAME TABLE {named(database, table, LOADING)}")

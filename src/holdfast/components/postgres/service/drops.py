@@ -22,6 +22,8 @@ DATABASES, TABLES, TYPES = 1262, 1259, 1247
 # A page: its size, where the list of its rows begins, the mark of a row that is there. A row: where the length of its
 # head stands, and the column that tells a table from an index.
 PAGE, ITEMS, NORMAL, HEADER, KIND = 8192, 24, 1, 22, 115
+# What a database is called while it comes back from a backup: nobody wants that one back.
+LOADING = "holdfast_loading"
 
 
 @dataclass(frozen=True)
@@ -90,7 +92,7 @@ def lost(data: Path, commit: re.Match[str], dump: Callable[..., Iterator[str]], 
     rows = [found.groups() for line in records if (found := ROW.search(line))]
     deleted, new = ([Row(*map(int, place)) for each, *place in rows if each == act] for act in ("DELETE", "INSERT"))
     if gone := [row.name(data) for row in deleted if row.catalogue(data) == DATABASES]:
-        return f"database {gone[0] or '(its name is lost)'} was dropped"
+        return "" if gone[0] == LOADING else f"database {gone[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
         # Views, and tables of one session.
         return ""

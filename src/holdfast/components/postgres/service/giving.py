@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from .drops import LOADING
 from .sessions import Failed, databases, environment_of, login, owner_of, program, run, sql, way
 
 # What comes back while something of its name is there is put beside it: into this schema, or a database named so.
@@ -77,17 +78,20 @@ def give_database(copy: Path, production: Path, name: str) -> str:
     if target in there:
         raise Failed(f"{target} is there from an earlier time: DROP DATABASE it, or rename it")
     owner = owner_of(copy, name)
-    names = {"target": target, "owner": owner}
-    sql(production, "postgres", 'CREATE DATABASE :"target" OWNER :"owner" TEMPLATE template0', **names)
+    # It gets its name when it is whole: an empty one would pass for it after a power cut.
+    names = {"loading": LOADING, "target": target, "owner": owner}
+    sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **names)
+    sql(production, "postgres", 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0', **names)
     try:
-        sql(production, "postgres", 'REVOKE ALL ON DATABASE :"target" FROM PUBLIC', **names)
+        sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **names)
         # Only the superuser may make some extensions. Now, while nothing of the owner's is there.
         extensions = rows(copy, name, EXTENSIONS)
-        sql(production, target, "".join(f"{make};\n" for make, _ in extensions))
+        sql(production, LOADING, "".join(f"{make};\n" for make, _ in extensions))
         there_now = (f"--exclude-extension={extension}" for _, extension in extensions)
-        pour(production, target, owner, [dump(copy, name, *there_now)])
+        pour(production, LOADING, owner, [dump(copy, name, *there_now)])
+        sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **names)
     except Failed:
-        sql(production, "postgres", 'DROP DATABASE :"target"', **names)
+        sql(production, "postgres", 'DROP DATABASE :"loading"', **names)
         raise
     return f"database {name} is back" + (f" as {target}: the present one stays as it is" if target != name else "")
 
