@@ -17,7 +17,7 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import copies, log, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import host
-from holdfast.components.postgres.service import copy
+from holdfast.components.postgres.service import copy, start
 from holdfast.components.postgres.service.upkeep import why_beyond_repair
 from holdfast.host import files
 from holdfast.model.member import Member
@@ -137,3 +137,12 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
         b: read_member(Output(0, json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
     }
     assert [each.host for each in recovery._hold(contexts[0], contexts[1], note).late(readings)] == late
+
+
+@pytest.mark.parametrize(
+    ("there", "starts"), [((), True), (("main.rewinding",), False), (("main.rewinding", "main/postmaster.opts"), True)]
+)
+def test_half_rewound_data_do_not_start(tmp_path: Path, there: tuple[str, ...], starts: bool) -> None:
+    lay(tmp_path, "main/global/pg_control", *there)
+    start.disable_half_a_rewind(tmp_path / "main")
+    assert ((tmp_path / "main/global/pg_control").exists(), names_in(tmp_path)) == (starts, {"main"})

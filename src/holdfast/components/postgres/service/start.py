@@ -8,6 +8,7 @@
 3. While the cluster is restored to an earlier moment nobody starts with other data than the restored ones.
 4. A power cut may leave half of a new cluster's first data behind, and the others waiting for them: they are made
    anew.
+5. What a power cut leaves of a rewind may start, and have wrong pages: it is kept from starting, and so copied anew.
 """
 
 import http.client
@@ -92,6 +93,18 @@ def forget_half_a_bootstrap(facts: Facts, dcs: Dcs) -> None:
         files.remove(mark)
 
 
+def disable_half_a_rewind(data: Path) -> None:
+    """Take the control file from data whose rewind was cut off; `upkeep.py` replaces them once another member leads.
+
+    pg_rewind flushes that file before all others, and a second rewind does not mend the first.
+    """
+    mark, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
+    if mark.exists() and control.exists() and not (data / "postmaster.opts").exists():
+        print(f"a rewind was cut off: these data are copied anew, and {control} is put aside until then")
+        files.move(control, control.with_suffix(".half-rewound"))
+    files.remove(mark)
+
+
 def hold(facts: Facts, dcs: Dcs, until: float) -> None:
     """Wait as long as a restore wants it, or until systemd would lose patience: then this program begins anew."""
     while not may_start(facts, dcs):
@@ -129,6 +142,7 @@ def main(path: str, variable: str, *endpoints: str) -> None:
     """Do all that Patroni needs done before."""
     facts, until = read_facts(path), time.monotonic() + PATIENCE_S
     forget_dead_postmaster(Path(facts.data))
+    disable_half_a_rewind(Path(facts.data))
     context = credentials(f"{facts.tls}/dcs")
     first = first_that_answers(endpoints, context)
     if first is None:
