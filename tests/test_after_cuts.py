@@ -146,3 +146,14 @@ def test_half_rewound_data_do_not_start(tmp_path: Path, there: tuple[str, ...], 
     lay(tmp_path, "main/global/pg_control", *there)
     start.disable_half_a_rewind(tmp_path / "main")
     assert ((tmp_path / "main/global/pg_control").exists(), names_in(tmp_path)) == (starts, {"main"})
+
+
+@pytest.mark.parametrize(
+    ("version", "more", "anew"),
+    [("", (), True), ("11.8", (), False), ("", ("grastate.dat",), False), ("", ("shop/orders.ibd",), False)],
+)
+def test_half_an_installation_is_made_anew(tmp_path: Path, version: str, more: tuple[str, ...], anew: bool) -> None:
+    lay(tmp_path, "ibdata1", "mysql/user.frm", *more)
+    (tmp_path / "mariadb_upgrade_info").write_text(version)
+    run.make_whole(tmp_path, ("touch", str(tmp_path / "installed")))
+    assert (names_in(tmp_path) == {"installed"}) == anew

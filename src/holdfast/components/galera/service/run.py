@@ -112,8 +112,8 @@ def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
     mark = data / UNFINISHED
     # After a boot another process may have that number, and no transfer would begin until it has ended.
     (data / "wsrep_sst.pid").unlink(missing_ok=True)
-    if mark.exists():
-        print("a copy of the data was cut off: what came of it is removed", flush=True)
+    if mark.exists() or is_half_installed(data):
+        print("a copy or the installation of the data was cut off: what came of it is removed", flush=True)
         for path in data.iterdir():
             if not path.name.startswith(".") and path.name != "lost+found":
                 files.remove(path)
@@ -122,6 +122,15 @@ def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
         subprocess.run(install, check=False)
         files.flush(data)
         files.remove(mark)
+
+
+def is_half_installed(data: Path) -> bool:
+    """Tell whether the first, empty database was not finished: the package never makes it again. Raises OSError."""
+    names = {path.name for path in data.iterdir() if path.is_dir() and not path.name.startswith(".")}
+    unused = names <= {"mysql", "performance_schema", "sys", "lost+found"} and not (data / "grastate.dat").exists()
+    # `INSTALL` writes this file last.
+    last = data / "mariadb_upgrade_info"
+    return unused and (data / "ibdata1").exists() and not (last.exists() and last.stat().st_size)
 
 
 def recovered() -> tuple[str, int]:
