@@ -140,7 +140,8 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
 
 
 @pytest.mark.parametrize(
-    ("there", "starts"), [((), True), (("main.rewinding",), False), (("main.rewinding", "main/postmaster.opts"), True)]
+    ("there", "starts"),
+    [((), True), (("main.rewinding",), False), (("main.rewinding", "main/postmaster.opts"), True)],
 )
 def test_half_rewound_data_do_not_start(tmp_path: Path, there: tuple[str, ...], starts: bool) -> None:
     lay(tmp_path, "main/global/pg_control", *there)
