@@ -22,7 +22,9 @@ RENEW = ("systemctl", "start", "holdfast-certificates.service")
 CLOSED = {2379: {"dcs"}, 2380: {"dcs"}, 8008: {"sql"}}
 # Everything the daily renewal does, but for the renewal.
 USE = """
+import sys
 from importlib.machinery import SourceFileLoader
+sys.path.insert(0, "/usr/local/lib/holdfast")
 renew = SourceFileLoader("renew", "/usr/local/lib/holdfast/pki-renew").load_module()
 print(*renew.keep([]), sep="\\n")
 """
