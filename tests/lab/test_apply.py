@@ -97,6 +97,7 @@ def test_a_stale_plan_is_refused_and_says_what_changed(cluster: LabCluster) -> N
     assert plan(cluster) == []
 
 
+@pytest.mark.long
 def test_a_killed_apply_is_resumed_by_one_operator_at_a_time(cluster: LabCluster, measured: Measured) -> None:
     give_app(cluster, "killed")
     with cluster.customers() as shop:
@@ -194,6 +195,7 @@ def test_a_configuration_that_the_engine_refuses_never_arrives(cluster: LabClust
         assert path in json.loads(cluster.inside(host, "cat", LEDGER))["files"]
 
 
+@pytest.mark.long
 def test_a_setting_with_which_the_database_does_not_start_reaches_no_member(cluster: LabCluster) -> None:
     before, started = cluster.file.read_text(), database_started(cluster)
     words = "early_failover: true, parameters: {shared_preload_libraries: pg_cron}}"

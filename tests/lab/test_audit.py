@@ -52,6 +52,7 @@ def holes(cluster: LabCluster) -> Iterator[None]:
         inside("a", "dpkg", "--purge", "hello", check=False)
 
 
+@pytest.mark.long
 def test_holes_are_found_and_gone_when_they_are_mended(
     cluster: LabCluster, tmp_path: Path, measured: Measured
 ) -> None:

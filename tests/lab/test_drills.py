@@ -26,6 +26,7 @@ SAFE = ("write order", "sql write")
 SWITCHED_WITHIN_S = 85.0
 
 
+@pytest.mark.long
 def test_a_drill_over_ssh_alone_counts_and_keeps_everything(
     cluster: LabCluster, tmp_path: Path, measured: Measured
 ) -> None:

@@ -57,6 +57,7 @@ def inside(cluster: LabCluster, host: str, *argv: str) -> Awaitable[str]:
     return asyncio.to_thread(cluster.inside, host, *argv)
 
 
+@pytest.mark.long
 def test_a_stream_outlives_a_reload(cluster: LabCluster) -> None:
     """Ten seconds after it the front door used to end what was still open."""
 

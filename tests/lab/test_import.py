@@ -17,6 +17,7 @@ def ask(cluster: LabCluster, question: str) -> str:
     return cluster.inside(cluster.leader("postgres"), *argv).strip()
 
 
+@pytest.mark.long
 def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster) -> None:
     """What fails at its last line leaves the shop as it was. Whoever owned the tables, the application does now."""
     ask(cluster, "CREATE TABLE old_notes AS SELECT n AS id, 'a;' || n AS text FROM generate_series(1, 5000) n")

@@ -56,6 +56,7 @@ def texts(seen: Observations, word: str) -> list[str]:
     return [each.text for each in seen.moments if each.kind == "role" and word in each.text]
 
 
+@pytest.mark.long
 def test_a_switchover_is_seen_as_it_is_and_breaks_nothing(cluster: LabCluster, measured: Measured) -> None:
     before = cluster.leader("postgres")
     after = next(host for host in cluster.hosts if host != before)

@@ -24,6 +24,7 @@ class GoneError(Exception):
     """The operator's computer went to sleep."""
 
 
+@pytest.mark.long
 def test_a_long_task_goes_on_without_its_operator_and_is_found_again(cluster: LabCluster) -> None:
     member = cluster.design.of("postgres")[0]
     task = Task(member, ("sh", "-c", LONG), "a long task", "to see it end", "", late=lambda _: [member])

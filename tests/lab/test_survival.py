@@ -153,12 +153,14 @@ def test_the_lead_moves_and_no_customer_is_turned_away(cluster: LabCluster, meas
         assert shop.failed_requests() == {}
 
 
-def test_any_one_process_may_end(cluster: LabCluster, measured: Measured) -> None:
+@pytest.mark.parametrize("how", ["killed", pytest.param("restarted", marks=pytest.mark.long)])
+def test_any_one_process_may_end(cluster: LabCluster, measured: Measured, how: str) -> None:
     """One after another, each on the host where it matters most, while the same customers shop."""
+    endings = [each for each in PROCESS_ENDS if each.name.endswith("restarted") is (how == "restarted")]
     began_s: list[float] = []
     with cluster.customers() as shop:
         shop.shop_calmly()
-        for ending in PROCESS_ENDS:
+        for ending in endings:
             host = cluster.leader(ending.host_of, seen=cluster.healthy())
             began_s.append(time.monotonic())
             end(cluster, host, ending)
@@ -166,7 +168,7 @@ def test_any_one_process_may_end(cluster: LabCluster, measured: Measured) -> Non
             shop.shop_calmly(for_s=2)
         began_s.append(time.monotonic())
     late = []
-    for ending, span_s in zip(PROCESS_ENDS, pairwise(began_s), strict=True):
+    for ending, span_s in zip(endings, pairwise(began_s), strict=True):
         reads_s, writes_s = (shop.gap_between(kind, *span_s) for kind in (Kind.READ, Kind.WRITE))
         measured(f"{ending.name}: longest gap between reads, orders (s)", f"{reads_s:.2f} {writes_s:.2f}")
         if reads_s > READS_BACK_S or writes_s > ending.writes_back_s:

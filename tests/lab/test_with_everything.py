@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.cluster import IGNORED, ROOT, LabCluster, made_healthy
+from lab.cluster import IGNORED, KEPT_LAB, ROOT, LabCluster, made_healthy
 from lab.disks import contents, differing
 from lab.edges import seconds_until
 from lab.figures import Measured
@@ -56,10 +56,12 @@ def everything(shared_cluster: LabCluster, request: pytest.FixtureRequest) -> It
     cluster.holdfast("backup", "run", "-y", timeout_s=400)
     cluster.spec = cluster.file.read_text()
     yield
-    cluster.spec = spec
-    cluster.file.write_text(applied)
-    cluster.holdfast("apply", "-y", timeout_s=400)
-    cluster.ready()
+    # Taking the layers away takes a minute: not for a lab that is about to be removed.
+    if KEPT_LAB or request.session.items[-1].path != request.path:
+        cluster.spec = spec
+        cluster.file.write_text(applied)
+        cluster.holdfast("apply", "-y", timeout_s=400)
+        cluster.ready()
 
 
 def new_table(cluster: LabCluster, till: Till, name: str, *ids: int) -> None:

@@ -53,7 +53,7 @@ class Till:
         """Return its lines of a cluster file; with another ``edition`` it gets a new environment."""
         return (
             f"  {self.app}: {{kind: app, domains: [{self.domain}], source: till, command: python3 till.py,\n"
-            f"    packages: [{self.driver}], database: {self.database}, files: [uploads],\n"
+            f"    packages: [{self.driver}], database: {self.database}, cache: none, files: [uploads],\n"
             f"    environment: {{UPLOADS: /var/lib/app-{self.app}/uploads, EDITION: '{edition}'}}}}\n"
         )
 
