@@ -26,8 +26,11 @@ def sftp_storage(address: str, folder: Path, beside: Path, silent: threading.Eve
     The keys that the file names are put beside it. While ``silent`` is set, it hangs up on everybody.
     """
 
+    connections: list[asyncssh.SSHServerConnection] = []
+
     class Door(asyncssh.SSHServer):
         def connection_made(self, conn: asyncssh.SSHServerConnection) -> None:
+            connections.append(conn)
             if silent and silent.is_set():
                 loop.call_soon(conn.abort)
 
@@ -50,6 +53,16 @@ def sftp_storage(address: str, folder: Path, beside: Path, silent: threading.Eve
             sftp_factory=partial(asyncssh.SFTPServer, chroot=bytes(folder)),
         )
 
+    async def close() -> None:
+        acceptor.close()
+        # A server that lost its power has closed none.
+        for each in connections:
+            each.abort()
+        await asyncio.gather(acceptor.wait_closed(), *(each.wait_closed() for each in connections))
+        await asyncio.gather(
+            *(each for each in asyncio.all_tasks() if each is not asyncio.current_task()), return_exceptions=True
+        )
+
     acceptor = asyncio.run_coroutine_threadsafe(serve(), loop).result(10)
     port = acceptor.get_port()
     (beside / "storage.hosts").write_text(f"[{address}]:{port} {own.export_public_key().decode()}")
@@ -57,8 +70,7 @@ def sftp_storage(address: str, folder: Path, beside: Path, silent: threading.Eve
     try:
         yield f"{{sftp: {{{options}, key: storage.key, known_hosts: storage.hosts}}}}"
     finally:
-        loop.call_soon_threadsafe(acceptor.close)
-        asyncio.run_coroutine_threadsafe(acceptor.wait_closed(), loop).result(10)
+        asyncio.run_coroutine_threadsafe(close(), loop).result(10)
         loop.call_soon_threadsafe(loop.stop)
         thread.join(10)
         loop.close()
