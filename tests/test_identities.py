@@ -37,7 +37,7 @@ layers:
 """
 # Where engines name the file of those whom they let in.
 TRUST = re.compile(
-    r"(?:TRUSTED_CA_FILE=|^  cafile: |tls-server-ca-file=|--client-ca=|client_ca_file: |^ +bind .+ ca-file )(\S+)",
+    r"(?:TRUSTED_CA_FILE=|^  cafile: |tls-server-ca-file=|,cafile=|client_ca_file: |^ +bind .+ ca-file )([^\s,]+)",
     re.M,
 )
 
