@@ -9,11 +9,12 @@ import os
 import stat
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from itertools import product
 from pathlib import Path
 
 from .facts import INTERNAL
@@ -59,10 +60,12 @@ class Mounts:
 def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
     """Compare everything and heal what differs; return the paths that were healed, and those that still differ.
 
-    A file that is being written differs too. So only one that differs in the same way twice is healed. Raises OSError
-    when a copy goes out of reach.
+    What the engine knew of already, such as the files that a server has missed, does not count as healed. A file that
+    is being written differs too, so only one that differs in the same way twice is healed. Raises OSError when a copy
+    goes out of reach.
     """
-    attempts, changes, failed = Counter[Path](), Counter[Path](), list[Path]()
+    attempts, changes = Counter[Path](), Counter[Path]()
+    unknown, failed = set[Path](), set[Path]()
     found = differences(mounts, children(mounts, Path()))
     while found:
         time.sleep(PAUSE_S)
@@ -70,15 +73,25 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
         for path, versions in list(found.items()):
             if versions != before.get(path):
                 changes[path] += 1
-            elif attempts[path] < ATTEMPTS:
-                heal(mounts, path, outvoted(versions) if attempts[path] else ())
-                attempts[path] += 1
+            elif attempts[path] == ATTEMPTS:
+                failed.add(path)
             else:
-                failed.append(path)
+                known = is_known(mounts, path.parent if MISSING in versions.values() else path)
+                if not known and not attempts[path]:
+                    unknown.add(path)
+                heal(mounts, path, outvoted(versions) if attempts[path] and not known else ())
+                attempts[path] += 1
+            if path in failed or changes[path] > CHANGES:
                 del found[path]
-            if changes[path] > CHANGES:
-                del found[path]
-    return sorted(map(str, attempts.keys() - set(failed))), sorted(map(str, failed))
+    return sorted(map(str, unknown - failed)), sorted(map(str, failed))
+
+
+def is_known(mounts: Mounts, path: Path) -> bool:
+    """Tell whether the engine has marked a file or directory as one that some copy lacks a change of."""
+    marks = set(map(mark_of, mounts.copies))
+    with suppress(OSError):
+        return any(is_marked(top / path, marks) for top in mounts.copies.values())
+    return False
 
 
 def outvoted(versions: Versions) -> list[str]:
@@ -93,15 +106,12 @@ def outvoted(versions: Versions) -> list[str]:
     return [copy for copy, version in versions.items() if version != common]
 
 
-def heal(mounts: Mounts, path: Path, wrong: Iterable[str]) -> None:
-    """Have the engine heal a file, after telling it which copies are wrong unless it has marked some itself."""
-    marks, wrong = set(map(mark_of, mounts.copies)), set(wrong)
+def heal(mounts: Mounts, path: Path, wrong: Collection[str]) -> None:
+    """Have the engine heal a file, after telling it which copies are wrong, if any."""
     # It answers with an error also when it has healed; the next comparison tells.
     with suppress(OSError):
-        if wrong and not any(is_marked(top / path, marks) for top in mounts.copies.values()):
-            for right in mounts.copies.keys() - wrong:
-                for copy in wrong:
-                    os.setxattr(mounts.copies[right] / path, mark_of(copy), LACKS_CONTENTS, follow_symlinks=False)
+        for right, copy in product(mounts.copies.keys() - wrong, wrong):
+            os.setxattr(mounts.copies[right] / path, mark_of(copy), LACKS_CONTENTS, follow_symlinks=False)
         os.getxattr(mounts.volume / path, HEAL, follow_symlinks=False)
 
 
