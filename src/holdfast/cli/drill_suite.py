@@ -89,6 +89,7 @@ class Suite:
     file: Path
     seed: int
     run: Run
+    output: Format = Format.TEXT
 
     def seed_of(self, scenario: Scenario) -> int:
         """Return the seed of one of its drills."""
@@ -105,7 +106,7 @@ async def run_drills(
     proof = _proof(environment, suite, engines, 0.0, (), missing)
     for scenario in playable:
         records.append(await _one(environment, suite, scenario))
-        if suite.name != "drill":
+        if suite.name != "drill" and suite.output is Format.TEXT:
             show(summary(records[-1]))
         proof = _proof(environment, suite, engines, time.monotonic() - begun_s, tuple(records), missing)
         _write_proof(suite.run, proof)

@@ -50,7 +50,7 @@ def prove(
         ),
     )
     with experiment(file, "prove", design.digest, HEALED) as folder:
-        suite = Suite("full" if full else "fast", file, chosen_seed(seed), folder)
+        suite = Suite("full" if full else "fast", file, chosen_seed(seed), folder, output)
         playable = tuple(each for each in wanted if each.name not in lacking)
         proof = asyncio.run(run_drills(environment, suite, playable, missing))
     emit(output, as_json(proof), matrix(proof))
