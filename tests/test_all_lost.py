@@ -4,10 +4,12 @@ import json
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from threading import Event
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -119,7 +121,8 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
 
     for name in ("DATA", "FORCED", "EMPTY", "SEED_WANTED", "SEED_NOTE"):
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
-    monkeypatch.setattr("time.sleep", pause)
+    # For this module only: other threads of the process sleep too.
+    monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pause))
     told = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
         "own": "a",
