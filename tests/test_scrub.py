@@ -2,12 +2,13 @@
 
 import json
 import os
+import uuid
 from pathlib import Path
 
 import pytest
 
 from holdfast.components.gluster.readings import read_folder
-from holdfast.components.gluster.service import comparison, scrubbing
+from holdfast.components.gluster.service import comparison, handles, scrubbing
 from holdfast.components.gluster.service.comparison import MISSING, Mounts, Version, children, differences, outvoted
 from holdfast.model.watch import Output, State
 
@@ -95,3 +96,19 @@ def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], stat
     said = reading.reason or reading.warning
     assert reading.state is state
     assert words in said if words else not said
+
+
+def test_an_entry_gets_back_the_handle_that_a_power_cut_took(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(handles, "SETTLE_S", 0)
+    # Only root may set the engine's own attribute.
+    monkeypatch.setattr(handles, "GFID", "user.gfid")
+    (tmp_path / "app").mkdir()
+    for name in ("app/picture", "app/without-an-id"):
+        (tmp_path / name).write_text("whole")
+    top, app, picture = (f"{digit * 8}-0000-0000-0000-000000000001" for digit in "0ab")
+    for name, gfid in {"": top, "app": app, "app/picture": picture}.items():
+        os.setxattr(tmp_path / name, "user.gfid", uuid.UUID(gfid).bytes)
+    assert handles.restore(tmp_path) == ["app", "app/picture"]
+    assert (tmp_path / ".glusterfs/aa/aa" / app).readlink() == Path(f"../../00/00/{top}/app")
+    assert (tmp_path / ".glusterfs/bb/bb" / picture).samefile(tmp_path / "app/picture")
+    assert handles.restore(tmp_path) == []

@@ -17,10 +17,12 @@ SUMS = "cd $0 && find . -type f -printf '%s ' -exec sha256sum {} ';' -o -printf 
 # What a disk that lies, or decays, may leave behind. A file has a second name in the copy, and a directory a link.
 DAMAGE = f"""
 cd {COPY}/damaged
-lose() {{
-    id=$(getfattr --only-values -n trusted.gfid "$1" | od -An -tx1 | tr -d ' \\n')
-    rm -r "$1" ../../.glusterfs/${{id:0:2}}/${{id:2:2}}/${{id:0:8}}-*
+lose_handle() {{
+    id=$(getfattr -h --only-values -n trusted.gfid "$1" | od -An -tx1 | tr -d ' \\n')
+    rm ../../.glusterfs/${{id:0:2}}/${{id:2:2}}/${{id:0:8}}-*
 }}
+lose_gfid() {{ lose_handle "$1"; setfattr -h -x trusted.gfid "$1"; }}
+lose() {{ lose_handle "$1"; rm -r "$1"; }}
 change() {{ printf "$2" | dd of="$1" conv=notrunc status=none; }}
 """
 
@@ -76,6 +78,26 @@ def test_copies_are_compared_and_healed_after_an_unclean_stop(site: LabCluster, 
     measured("the copies were equal again after (s)", site.ready())
     assert copies(site, "damaged") == whole
     assert "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB)
+
+
+def test_entries_whose_creation_was_cut_off_can_be_used_and_deleted(site: LabCluster) -> None:
+    """The engine makes an entry, then its gfid, then its handle; each copy may have come to another point."""
+    names = [f"{lack}-{where}" for lack in ("handle", "gfid") for where in ("c", "abc")]
+    make = "touch file-$0; mkdir folder-$0; ln -s /etc/shadow link-$0"
+    as_application(site, f"mkdir -p damaged; cd damaged; echo {' '.join(names)} | xargs -n1 sh -c '{make}'")
+    whole = copies(site, "damaged")
+    for host in site.hosts:
+        loops = (f"for each in *-{name}; do lose_{name.split('-')[0]} $each; done;" for name in names)
+        mine = (loop for loop, name in zip(loops, names, strict=True) if host in name.split("-")[1])
+        site.inside(host, "bash", "-euc", f"{DAMAGE} {' '.join(mine)} sync -f .")
+    site.lab.power_off(*site.hosts)
+    site.lab.power_on(*site.hosts)
+    site.ready()
+    assert copies(site, "damaged") == whole
+    as_application(site, "cd damaged; for each in folder-*; do touch $each/new; done; seq 9 | tee file-* */new")
+    a, b, c = copies(site, "damaged")
+    assert a == b == c
+    as_application(site, "rm -r damaged")
 
 
 def test_status_names_a_file_of_which_no_copy_is_known_to_be_right(site: LabCluster) -> None:

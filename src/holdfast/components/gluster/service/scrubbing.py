@@ -7,14 +7,14 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from . import comparison
+from . import comparison, handles
 from .facts import STATE, facts, wait
 from .healing import is_paused
 from .volume import keepers, reached
@@ -76,6 +76,10 @@ def progress() -> dict[str, object]:
 
 def scrub() -> None:
     """Compare and heal the copies, and write the report. While one is out of reach the scrub stays due."""
+    # First of all: the scrubs of the other servers cannot read an entry without its handle.
+    with _own_copy() as own:
+        for path in handles.restore(own)[:NAMED]:
+            print(f"handle restored: {path!a}")
     try:
         wait(_all_are_there, "not all copies are in reach")
     except Failed as error:
@@ -120,11 +124,15 @@ def _mounted() -> Iterator[comparison.Mounts]:
                 file.write(configuration)
                 return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
 
-        own = stack.enter_context(_mount("mount", "--bind", known.copy))
+        own = stack.enter_context(_own_copy())
         copies = {
             name: own if f"remote-host {known.own}\n" in text else remote(text) for name, text in clients.items()
         }
         yield comparison.Mounts(copies, remote("".join((*clients.values(), replication[0])), *healer))
+
+
+def _own_copy() -> AbstractContextManager[Path]:
+    return _mount("mount", "--bind", facts().copy)
 
 
 @contextmanager

@@ -1,0 +1,63 @@
+"""The second name that every entry of a copy has: its handle, which is named after its id (gfid).
+
+The engine makes the entry, its id and its handle one after the other. After a power cut in between, it lists an entry
+that it cannot open, and none of its healers notices.
+"""
+
+import os
+import stat
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from .facts import INTERNAL
+
+GFID = "trusted.gfid"
+# While the engine makes, moves or deletes an entry, that has no handle either; but not for so long.
+SETTLE_S = 1.5
+
+
+def restore(copy: Path) -> list[str]:
+    """Give every entry that has an id its handle; return the paths that lacked one. ``copy`` must follow no link."""
+    found = [each for each in _entries(copy) if _missing_handle(copy, each)]
+    if found:
+        time.sleep(SETTLE_S)
+    restored = []
+    for entry in found:
+        with suppress(FileNotFoundError, FileExistsError):
+            if handle := _missing_handle(copy, entry):
+                _link(entry, handle)
+                restored.append(str(entry.relative_to(copy)))
+    return restored
+
+
+def _entries(copy: Path) -> Iterator[Path]:
+    for folder, folders, names in os.walk(copy):
+        if folder == str(copy):
+            folders[:] = [each for each in folders if not each.startswith(INTERNAL)]
+        yield from (Path(folder, name) for name in (*folders, *names))
+
+
+def _missing_handle(copy: Path, entry: Path) -> Path | None:
+    try:
+        handle = copy / INTERNAL / _place(entry)
+    except OSError:
+        # It is gone; or it has no id yet, and the engine gives it both at the next lookup.
+        return None
+    return None if os.path.lexists(handle) else handle
+
+
+def _place(entry: Path) -> str:
+    gfid = str(uuid.UUID(bytes=os.getxattr(entry, GFID, follow_symlinks=False)))
+    return f"{gfid[:2]}/{gfid[2:4]}/{gfid}"
+
+
+def _link(entry: Path, handle: Path) -> None:
+    """Do as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
+    handle.parent.mkdir(0o700, parents=True, exist_ok=True)
+    if stat.S_ISDIR(entry.lstat().st_mode):
+        handle.symlink_to(f"../../{_place(entry.parent)}/{entry.name}")
+    else:
+        os.link(entry, handle, follow_symlinks=False)
