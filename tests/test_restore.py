@@ -227,7 +227,7 @@ def runs(role: str, timeline: int) -> Reading:
 
 
 BEING_COPIED = Reading(State.STARTING, lasting=True)
-HELD = Reading(State.DOWN, facts={"held": "b"})
+HELD = Reading(State.DOWN, facts={"held": "b", "archived": "all WAL"})
 BEFORE = readings(a=runs("leader", 4), b=runs("sync standby", 4), c=runs("replica", 4))
 
 
@@ -256,6 +256,8 @@ def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> No
 
     assert left(a=runs("leader", 4), b=HELD, c=runs("replica", 4)) == [1, 2, 3]
     assert left(a=HELD, b=HELD, c=HELD) == [3]
+    crashed = Reading(State.DOWN, facts={"held": "b"})
+    assert left(a=crashed, b=crashed, c=crashed) == [2, 3], "the leader's last WAL must reach the archive"
     assert left(a=HELD, b=runs("leader", 5), c=runs("replica", 5)) == [3]
     assert left(a=runs("replica", 5), b=runs("leader", 5), c=BEING_COPIED) == []
     assert left(a=runs("replica", 5), b=runs("leader", 5), c=Reading(State.STARTING)) == [3]
@@ -264,11 +266,20 @@ def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> No
 def test_an_interrupted_restore_goes_on_before_a_new_one_begins() -> None:
     begun = moment(begun=NOW, host="b", former="a", before=4)
     assert planned(readings(a=HELD, b=HELD, c=HELD), begun, moment())[0] == begun
+    begun = moment(begun=NOW, host="b", former="a", before=4, until=NOW.isoformat())
     after = readings(a=runs("replica", 5), b=runs("leader", 5), c=runs("replica", 5))
     saved = {each: Reading(State.OK, facts={"newest_backup": f"{NOW.timestamp() + 60:.0f}"}) for each in after}
     assert planned(after, begun, moment())[0] == begun
     kept = {each: saved[each] if each.component == "pgbackrest" else reading for each, reading in after.items()}
     assert planned(kept, begun, moment())[0] == moment()
+
+
+def test_a_leader_that_was_elected_in_the_middle_of_a_restore_is_stopped_too() -> None:
+    now = readings(a=HELD, b=HELD, c=runs("leader", 5))
+    _, operation = planned(now, moment(begun=NOW, host="b", former="a", before=4))
+    left = [step for step in operation.steps[:4] if isinstance(step, Task) and tuple(step.late(now))]
+    assert [(each.member.name, each.argv[-2]) for each in left] == [("postgres@c", "hold"), ("postgres@a", "restore")]
+    assert {"former": "c", "before": 5}.items() <= json.loads(left[0].argv[-1]).items()
 
 
 def test_a_restore_that_has_not_ended_can_be_given_up() -> None:

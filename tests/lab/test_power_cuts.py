@@ -12,6 +12,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -24,7 +25,7 @@ from lab.cuts import COMMAND_S, Case, Command, cases, operator, victims
 from lab.disks import damage, disks
 from lab.figures import Measured
 from lab.test_patch import suffix
-from lab.tills import MARIADB, MOUNT, POSTGRES, Record, Rewind, clients, losses, open_tills, sql, stock
+from lab.tills import MARIADB, MOUNT, POSTGRES, TILLS, Record, Rewind, Till, clients, losses, open_tills, sql, stock
 from lab.updates import having, publish
 from patience import LateError, LossError
 
@@ -91,6 +92,14 @@ class Campaign:
         finally:
             self.took_s[name] = self.took_s.get(name, 0.0) + time.monotonic() - begun_s
             print(f"[{time.time() - self.begun_s:5.1f} s] {name}: {time.monotonic() - begun_s:.1f} s", flush=True)
+
+    def begin(self, case: str) -> None:
+        """Begin a case, with a cluster that is whole."""
+        self.case, self.begun_s, self.took_s = case, time.time(), {}
+        if not self.whole:
+            with self.phase("mend"):
+                self.mend()
+        self.whole = False
 
     def mend(self) -> None:
         """Make the cluster whole by any means: at the beginning, and after a case that failed."""
@@ -320,11 +329,7 @@ def play(campaign: Campaign, case: Case, share: float) -> str:
 
 @pytest.mark.parametrize("case", list(cases(SEED)), ids=lambda case: case.name)
 def test_a_power_cut_loses_nothing(campaign: Campaign, measured: Measured, case: Case) -> None:
-    campaign.case, campaign.begun_s, campaign.took_s = case.name, time.time(), {}
-    if not campaign.whole:
-        with campaign.phase("mend"):
-            campaign.mend()
-    campaign.whole = False
+    campaign.begin(case.name)
     # Where a command is quicker than expected, it is given anew and cut earlier.
     outcomes = (play(campaign, case, case.share * part) for part in (1.0, 0.7, 0.3))
     outcome = next(filter(None, outcomes), "")
@@ -332,3 +337,28 @@ def test_a_power_cut_loses_nothing(campaign: Campaign, measured: Measured, case:
     campaign.whole = True
     measured("outcome", outcome)
     measured("phases (s)", ", ".join(f"{name} {took_s:.0f}" for name, took_s in campaign.took_s.items()))
+
+
+@pytest.mark.parametrize("everyone", [True, False], ids=["all-as-the-leader-stops", "the-leader-before-it-stops"])
+@pytest.mark.parametrize("till", TILLS, ids=lambda till: till.engine)
+def test_a_restore_that_was_cut_off_can_be_undone(campaign: Campaign, till: Till, everyone: bool) -> None:
+    """What the restore took back returns, up to the last commit of a leader that never stopped cleanly."""
+    cluster, case = campaign.cluster, Case(0, "restore", everyone, till, True, 0.0, "", False)
+    campaign.begin(f"undo-{till.engine}-{everyone}")
+    leader, there = cluster.leader(till.engine), stock(cluster)
+    with clients(cluster) as record:
+        command = restore(campaign, case, record)
+        # The last steps: three members stop, the leader last; the data are put in place; the backups begin.
+        command = replace(command, steps=command.steps[-3:-2] if everyone else command.steps[-5:-4])
+        campaign.note(unfinished=command.words)
+        assert interrupt(campaign, replace(case, host=leader), command, 0.0 if everyone else 0.2)
+        recover(campaign, case, command, record)
+    assert not command.undone()
+    cluster.holdfast("restore", "--layer", till.database, "--undo", "-y", timeout_s=COMMAND_S)
+    campaign.note(unfinished=[])
+    cluster.healthy(SETTLED_S)
+    # Orders that the restored data took are on the branch that is left now.
+    orders = record.receipts[till.engine]
+    orders[:] = [each for each in orders if command.rewind and not command.rewind.is_later(each)]
+    assert losses(cluster, record, there, {}) == []
+    campaign.whole = True

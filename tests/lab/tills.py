@@ -120,7 +120,11 @@ class Rewind:
 
     def takes_back(self, order: Receipt) -> bool:
         """An order after that moment goes, unless the restored data took it: only they lack the mistake."""
-        return order.sent_s > self.to_s and (order.note != "0" or order.sent_s < self.mistake_s)
+        return order.sent_s > self.to_s and not self.is_later(order)
+
+    def is_later(self, order: Receipt) -> bool:
+        """Tell whether the restored data took an order."""
+        return order.note == "0" and order.sent_s >= self.mistake_s
 
     def keeps(self, order: Receipt) -> bool:
         """Only an order that was under way at that very moment may stay or go."""

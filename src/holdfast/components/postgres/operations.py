@@ -57,8 +57,11 @@ def restore(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], m
     """
     note = json.loads(moment.note)
     hosts = [context.host.name for context in contexts]
-    if "former" not in note:
-        note |= _present(contexts, readings)
+    present = _present(contexts, readings)
+    # A restore that was cut off before all had stopped may have left a new leader, on a new timeline.
+    unfinished = not ("until" in note or note.get("leads") or note.get("given_up"))
+    if "former" not in note or (unfinished and present["former"]):
+        note |= present | {"host": ""}
     if note.get("host") not in hosts:
         note["host"] = _next_leader(contexts, readings, note["former"])
     one = next(context for context in contexts if context.host.name == note["host"])
@@ -93,12 +96,13 @@ def _is_led(readings: Mapping[Member, Reading], before: int) -> bool:
 
 
 def _hold(context: Context, note: Mapping[str, Any]) -> Task:
-    member = context.member
+    member, last = context.member, context.host.name == note["former"]
+    # A power cut holds a leader too, but leaves its last WAL out of the archive.
+    done = "archived" if last else "held"
 
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
-        return [] if "held" in readings[member].facts or _is_led(readings, note["before"]) else [member]
+        return [] if done in readings[member].facts or _is_led(readings, note["before"]) else [member]
 
-    last = context.host.name == note["former"]
     return Task(
         member,
         (*own_names(context).program("restore"), "hold", json.dumps(note)),

@@ -16,7 +16,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
-        return _held(answers[0]["held"])
+        return _held(answers[0]["held"], bool(answers[0].get("archived")))
     if not answers or "state" not in answers[0]:
         return Reading(State.DOWN, reason=_silence(output))
     own, cluster = (*answers, {})[:2]
@@ -33,11 +33,12 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
     )
 
 
-def _held(note: Mapping[str, Any]) -> Reading:
+def _held(note: Mapping[str, Any], archived: bool) -> Reading:
     """Say for what a member waits that has stopped for a restore."""
     until = f"{note['leads']} leads" if note["leads"] else f"the database is restored on {note['host']}"
     remedy = "if nobody is at it: holdfast restore goes on with another --to, too; --undo gives it up"
-    return Reading(State.DOWN, reason=f"stopped until {until}", facts={"held": note["host"]}, remedy=remedy)
+    facts = {"held": note["host"]} | ({"archived": "all WAL"} if archived else {})
+    return Reading(State.DOWN, reason=f"stopped until {until}", facts=facts, remedy=remedy)
 
 
 def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str) -> str:

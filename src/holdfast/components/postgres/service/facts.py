@@ -44,6 +44,11 @@ class Facts:
     archive: str
     roles: str
 
+    @property
+    def archived(self) -> Path:
+        """A file that is there while this member is held, once all its WAL is in the archive."""
+        return Path(self.held).with_suffix(".archived")
+
 
 def read_facts(path: str) -> Facts:
     """Return what a file tells."""

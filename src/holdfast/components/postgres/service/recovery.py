@@ -16,6 +16,8 @@ from .facts import AS_POSTGRES
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
 NO_TARGET = ("-crecovery_target_time=", "-crecovery_target_xid=", "-crecovery_target_lsn=", "-crecovery_target=")
 TOLD = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
+NO_PRIMARY = ("standby.signal", "recovery.signal", "backup_label")
+SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
 STOP_S = 600.0
 # Any will do: nobody else has a socket in that folder.
 PORT = "1"
@@ -72,6 +74,17 @@ class Recovery:
                 self._look()
         self._get_histories()
         return "; ".join(TOLD.findall(self._log()))
+
+    def archive_wal(self) -> None:
+        """Have a stopped primary archive the WAL that a crash has left behind. Raises Failed."""
+        if any((self.data / name).exists() for name in NO_PRIMARY) or not (self.data / "global/pg_control").exists():
+            return
+        control = as_postgres("env", "LC_ALL=C", f"{self.programs}/pg_controldata", str(self.data))
+        if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
+            print("the server was not shut down cleanly: it runs once more, and archives its last WAL")
+            with self._server() as died:
+                if died:
+                    raise Failed(f"crash recovery has failed: {self._last_words()}")
 
     @contextmanager
     def _server(self, *options: str) -> Iterator[bool]:

@@ -61,7 +61,7 @@ def hold(facts: Facts, dcs: Dcs, note: Note) -> None:
     """Stop this member. From then on only the note in the dcs lets it start."""
     if is_accepted(dcs, note):
         return
-    if dcs.note().get("to") != note["to"]:
+    if any(dcs.note().get(key) != note[key] for key in ("to", "former", "before")):
         dcs.change({RESTORE: json.dumps(note)})
     held = Path(facts.held)
     held.unlink(missing_ok=True)
@@ -69,6 +69,19 @@ def hold(facts: Facts, dcs: Dcs, note: Note) -> None:
     wait_until("this member has stopped, and waits", held.exists, STOP_S)
     # Patroni leaves it running while failover is paused.
     stop_server(facts)
+    try:
+        recovery(facts).archive_wal()
+    except Failed as error:
+        # Damaged data may be the very reason for the restore.
+        print(f"--undo may lack the last commits: {error}")
+    files.replace(facts.archived, "")
+
+
+def recovery(facts: Facts) -> Recovery:
+    """Return the means to run this member's server where nobody else reaches it."""
+    APART.mkdir(exist_ok=True)
+    shutil.chown(APART, "postgres", "postgres")
+    return Recovery(facts.programs, Path(facts.data), APART, facts.archive)
 
 
 def stop_server(facts: Facts) -> None:
@@ -122,9 +135,7 @@ def get_data(facts: Facts, note: Note) -> None:
     stop_server(facts)
     print("the data come from the archive", flush=True)
     timeline = ("--timeline", str(note["timeline"])) if note["timeline"] else ()
-    APART.mkdir(exist_ok=True)
-    shutil.chown(APART, "postgres", "postgres")
-    print(Recovery(facts.programs, Path(facts.data), APART, facts.archive).run(*note["to"], *timeline))
+    print(recovery(facts).run(*note["to"], *timeline))
 
 
 # Afterwards

@@ -112,6 +112,7 @@ def hold(facts: Facts, dcs: Dcs, until: float) -> None:
             sys.exit("not started yet")
         time.sleep(0.5)
     Path(facts.held).unlink(missing_ok=True)
+    facts.archived.unlink(missing_ok=True)
 
 
 def may_start(facts: Facts, dcs: Dcs) -> bool:
@@ -122,7 +123,7 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
     try:
         note = dcs.note()
         if waits(facts.name, note, dcs.leader() if note else ""):
-            say_held(Path(facts.held), note)
+            say_held(facts, note)
             return False
         if note and note["leads"] != facts.name:
             # The restored database is led: from now on nobody waits, whoever leads.
@@ -133,9 +134,9 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
     return True
 
 
-def say_held(path: Path, note: Note) -> None:
+def say_held(facts: Facts, note: Note) -> None:
     """Tell the probe why this member waits."""
-    files.replace(path, json.dumps({"held": note}))
+    files.replace(Path(facts.held), json.dumps({"held": note, "archived": facts.archived.exists()}))
 
 
 def main(path: str, variable: str, *endpoints: str) -> None:
