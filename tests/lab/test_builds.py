@@ -98,6 +98,21 @@ def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: 
     assert set(answers) == {"HTTP/1.1 200 OK"}
 
 
+def test_an_image_that_a_power_cut_has_damaged_is_unpacked_again(roomy: LabCluster, measured: Measured) -> None:
+    deploy(roomy, "container", "poll")
+    damaged, whole = roomy.hosts[:2]
+    unpacked = ("find", "/var/lib/containers/storage/overlay", "-path", "*/diff/*", "-name", "poll.py")
+    before = roomy.inside(whole, *unpacked, "-printf", "%p %i %C@\n")
+    assert roomy.inside(damaged, *unpacked, "-print", "-exec", "truncate", "--size=0", "{}", ";")
+    roomy.inside(damaged, "sync", "--file-system", "/var/lib/containers")
+    roomy.lab.power_off(damaged, whole)
+    roomy.lab.power_on(damaged, whole)
+    measured("healthy again after (s)", roomy.ready())
+    assert not roomy.inside(damaged, *unpacked, "-empty")
+    assert roomy.inside(whole, *unpacked, "-printf", "%p %i %C@\n") == before, "a whole image stays"
+    assert "How it stands" in visit(roomy)
+
+
 def test_an_image_comes_from_a_file(roomy: LabCluster) -> None:
     builder, images = max(roomy.hosts), roomy.folder / "images"
     images.mkdir()

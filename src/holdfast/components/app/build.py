@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.before_release import before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
+from holdfast.components.app.containers import image_check
 from holdfast.components.app.environment import given_names, secret, variables
 from holdfast.components.app.php import PACKAGES, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
@@ -124,6 +125,7 @@ def build(context: Context) -> tuple[Part, ...]:
             if each != state(layer) and not options.image
         ),
         File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
+        *((image_check(),) if options.image else ()),
         File(runner(layer), run_file(context), mode=0o755),
         *_settings(layer),
         *folders_file(context),

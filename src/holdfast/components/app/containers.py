@@ -10,12 +10,15 @@ from collections.abc import Callable, Iterator
 from holdfast.components.app.environment import AUTHORITY, variables
 from holdfast.components.app.spec import IDS, REGISTRY_PASSWORD, AppOptions, home, ids_of, options_of, state
 from holdfast.model.component import Context
+from holdfast.model.parts import File
 from holdfast.model.quoting import sh
 from holdfast.model.recipe import MEANWHILE, Recipe
 from holdfast.model.spec import Layer
+from holdfast.model.templates import render
 
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
+IMAGE_CHECK = "holdfast-image-check.service"
 # How an image in a file is told from a file that says how one is built.
 ARCHIVES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
@@ -54,6 +57,11 @@ def _get(layer: Layer) -> str:
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED} | head -n 1)" {_NAME}'
     # Without a registry the last known base is good enough.
     return f"podman build --network=host --pull=newer --tag={_NAME} --file={image} ."
+
+
+def image_check() -> File:
+    """Return the unit that all containers of a host wait for after a boot."""
+    return File(f"/etc/systemd/system/{IMAGE_CHECK}", render(__package__, "image-check.service.j2", podman=PODMAN))
 
 
 def container_command(context: Context, name: str, command: str) -> str:

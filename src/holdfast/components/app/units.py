@@ -2,7 +2,7 @@
 
 import shlex
 
-from holdfast.components.app.containers import container_command, container_options
+from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options
 from holdfast.components.app.php import mounts
 from holdfast.components.app.recipes import INSTALLED
 from holdfast.components.app.spec import (
@@ -47,6 +47,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         "app.service.j2",
         in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
+        image_check=IMAGE_CHECK,
         folders=folders(context.spec, layer),
         mounts=mounts(context.spec, layer, f"{home(layer)}/current"),
         shared=shared_program(context),
@@ -80,7 +81,8 @@ def run_file(context: Context) -> str:
     layer = context.layer
     words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
     if options_of(layer).image:
-        return render(__package__, "run-container.sh.j2", options=" ".join(container_options(context)), **words)
+        options = " ".join(container_options(context))
+        return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}
     seen = mounts(context.spec, layer, "$directory")
     return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, **words)
