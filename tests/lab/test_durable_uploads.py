@@ -100,6 +100,15 @@ def test_entries_whose_creation_was_cut_off_can_be_used_and_deleted(site: LabClu
     as_application(site, "rm -r damaged")
 
 
+def test_glusterd_starts_after_a_stop_in_the_middle_of_its_start(site: LabCluster) -> None:
+    forked = "until [ $(pidof glusterd | wc -w) = 2 ]; do :; done"
+    script = f"systemctl stop glusterd; systemctl start --no-block glusterd; {forked}; systemctl stop glusterd"
+    site.inside("a", "sh", "-ec", script)
+    assert site.inside("a", "pidof", "glusterd"), "such a stop leaves the daemon behind"
+    site.inside("a", "systemctl", "start", "glusterd")
+    site.ready()
+
+
 def test_status_names_a_file_of_which_no_copy_is_known_to_be_right(site: LabCluster) -> None:
     as_application(site, "mkdir -p damaged; seq 20000 >damaged/hopeless")
     for host in ("b", "c"):

@@ -28,6 +28,9 @@ def prepare() -> None:
 
     It deletes its note of a copy before it takes the copy off its list, and never starts after a crash in between.
     """
+    if any(map(is_daemon, others())):
+        # A stop in the middle of a start runs no ExecStop. What is left holds the port, and no new daemon starts.
+        stop()
     # It flushes only some of its notes.
     make_synchronous(STATE)
     identify()
@@ -97,6 +100,13 @@ def end(*signals: signal.Signals) -> None:
             with suppress(ProcessLookupError):
                 os.kill(pid, each)
     wait(lambda: not others(), "the engine does not end", limit_s=END_S)
+
+
+def is_daemon(pid: int) -> bool:
+    """Tell whether a process is a managing daemon."""
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/comm").read_text() == "glusterd\n"
+    return False
 
 
 def others() -> set[int]:
