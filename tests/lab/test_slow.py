@@ -20,8 +20,16 @@ SLOW = "c"
 # the lab's hierarchy may have no cpu controller.
 STUTTER = f"""{freezer.MOUNT}
 cd "/sys/fs/cgroup/$1"
+ssh=$(find . -name ssh.service)
+# A login is spared: its seccomp filter kills it for the system call that is restarted after a freeze.
+logs_in() {{
+    while read -r pid; do
+        read -r name < "/proc/$pid/comm" && [ "$name" = sshd-auth ] && return
+    done < "$ssh/cgroup.procs"
+    false
+}} 2>/dev/null
 while :; do
-    echo 1 > cgroup.freeze; sleep "$2"
+    logs_in || {{ echo 1 > cgroup.freeze; sleep "$2"; }}
     echo 0 > cgroup.freeze; sleep 0.01
 done
 """
