@@ -35,7 +35,8 @@ class Application(BaseHTTPRequestHandler):
         if there and name not in ("page", "up"):
             keep = {"file": "public, max-age=31536000, immutable", "short": "public, max-age=1"}[name]
             self.send_header("Cache-Control", keep)
-        said = " ".join(f"{key}={text}" for key, text in self.headers.items() if key != "X-Request-ID")
+        # A request's id is random, and may contain what the tests look for. HAProxy sends names in lower case.
+        said = " ".join(f"{key}={text}" for key, text in self.headers.items() if key.lower() != "x-request-id")
         text = f"{release if there else 'none'} {said} {body}".encode()
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
