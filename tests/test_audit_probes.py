@@ -14,7 +14,8 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from holdfast.audit.result import Severity
+from holdfast.audit import ports, tls
+from holdfast.audit.result import Severity, Unknown
 from holdfast.audit.tls import SOON, Door, greet_all, judge
 from holdfast.runner.onhost import audit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, tried
@@ -107,3 +108,12 @@ def test_the_front_door_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) ->
     assert found == {"chain": Severity.LOW} | ({"versions": Severity.MEDIUM} if old else {})
     for later, severity in ((timedelta(days=61) - SOON, Severity.MEDIUM), (timedelta(days=61), Severity.HIGH)):
         assert next(iter(judge(greetings, now + later))).severity is severity
+
+
+def test_what_could_not_be_tried_is_unknown(tmp_path: Path) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        greetings = greet_all([Door("a", "127.0.0.1", closed.getsockname()[1], "localhost")], tmp_path / "none")
+    said = [*tls.checks(greetings), *ports.checks(ports.Tried({"": ()}, {}), {"b": "timed out"})]
+    unknown = [(each.check, each.hosts) for each in said if isinstance(each, Unknown)]
+    assert unknown == [(tls.NAME, ("a",)), (ports.NAME, ("b",))]

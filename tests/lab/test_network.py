@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from holdfast.audit import ports
+from holdfast.audit import ports, tls
 from holdfast.runner import agent
 from holdfast.runner.onhost.connect import OPEN, tried
 from lab.cluster import LabCluster
@@ -35,7 +35,7 @@ def test_nothing_is_open_that_the_design_does_not_need(cluster: LabCluster, meas
     strange = [each for each in found["findings"] if each["check"] == ports.NAME]
     measured("unexpected ports", f"{len(strange)} ({looked_at})")
     assert strange == []
-    assert [each for each in found["unknown"] if each["check"] in ("servers", ports.NAME)] == []
+    assert [each for each in found["unknown"] if each["check"] in ("servers", ports.NAME, tls.NAME)] == []
 
 
 def test_from_outside_only_the_edge_and_ssh_are_meant_to_answer(cluster: LabCluster) -> None:

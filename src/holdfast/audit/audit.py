@@ -33,7 +33,7 @@ async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now
     heard = {host: {each.port for each in own.listening if each.protocol == "tcp"} for host, own in facts.items()}
     tried, lame = await ports.try_ports(design, fleet, heard)
     greeted = await greetings
-    said = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(greeted)]
+    said: list[Check | Unknown] = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(greeted)]
     unknown = [each for each in said if isinstance(each, Unknown)]
     absent = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
     unknown += [Unknown(SERVERS, why, (host,)) for host, why in {**absent, **fleet.unreachable, **silent}.items()]

@@ -117,8 +117,9 @@ def _finding(port: tuple[str, str, int], sources: list[str], program: str | None
     )
 
 
-def checks(found: Tried, failures: Mapping[str, str]) -> tuple[Check, tuple[Unknown, ...]]:
-    """Return how much was tried, and from where nothing could be."""
+def checks(found: Tried, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
+    """Yield how much was tried, and from where nothing could be."""
     between = sum(len(own) for source, own in found.attempts.items() if source in found.taken and source)
     looked_at = f"{len(found.attempts[''])} ports tried from outside, {between} between servers, all that listens"
-    return Check(NAME, looked_at), tuple(Unknown(NAME, why, (host,)) for host, why in failures.items())
+    yield Check(NAME, looked_at)
+    yield from (Unknown(NAME, why, (host,)) for host, why in failures.items())

@@ -157,11 +157,11 @@ def _findings(each: Greeting, now: datetime) -> Iterable[AuditFinding]:
         )
 
 
-def checks(greetings: Iterable[Greeting]) -> tuple[Check, tuple[Unknown, ...]]:
-    """Return how many doors were looked at, and which did not answer."""
+def checks(greetings: Iterable[Greeting]) -> Iterable[Check | Unknown]:
+    """Yield how many doors were looked at, and which did not answer."""
     found = tuple(greetings)
-    silent = (each for each in found if each.silence)
-    return Check(NAME, f"{len(found)} public names and ports: versions, chain, end"), tuple(
-        Unknown(NAME, f"{each.door.name}:{each.door.port} does not answer: {each.silence}", (each.door.host,))
-        for each in silent
-    )
+    yield Check(NAME, f"{len(found)} public names and ports: versions, chain, end")
+    for each in found:
+        if each.silence:
+            why = f"{each.door.name}:{each.door.port} does not answer: {each.silence}"
+            yield Unknown(NAME, why, (each.door.host,))
