@@ -15,6 +15,9 @@ def read_member(output: Output, force: str = "") -> Reading:
     """Read what a member tells of itself. ``force``: the command by which a person lets it go on without others."""
     said = object_in(output.stdout)
     found = _read_member(output, said, force)
+    if not found.role and "cluster" in said and said.get("position", -1) >= 0:
+        # For `recovery.py`: who has the last commit.
+        found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
     if "handed_over" in said and not found.role:
         found = replace(found, facts={**found.facts, "handed_over": said["handed_over"] or "never"})
     if "restore" not in said:

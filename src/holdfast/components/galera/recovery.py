@@ -43,12 +43,33 @@ def restore(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], m
     contexts = tuple(each for each in contexts if not is_arbitrator(each))
     note = json.loads(moment.note)
     writer = next((each.host.name for each in contexts if readings[each.member].role == "writer"), "")
-    note = {"host": _next_writer(contexts, readings, writer), "former": writer} | note
+    note = {"host": _next_writer(contexts, readings, writer)} | note
     one = next((each for each in contexts if each.host.name == note["host"]), contexts[0])
     if note.get("given_up"):
         return (_undo(one, note),)
-    ordered = sorted(contexts, key=lambda each: (each is not one, each.host.name == note["former"]))
-    return (_prepare(one, note), *(_hold(each, one, note) for each in ordered), _finish(one, note, contexts))
+    last = _last_to_stop({each.host.name: readings[each.member] for each in contexts}, note)
+    # The one of an earlier attempt archives too: if it has lost power, nobody knows yet what it has.
+    archiving, note = {last, note.get("former")}, note | {"former": last}
+    ordered = sorted(contexts, key=lambda each: (each is not one, each.host.name == last))
+    holds = (
+        _hold(each, one, note | {"former": each.host.name} if each.host.name in archiving else note)
+        for each in ordered
+    )
+    return (_prepare(one, note), *holds, _finish(one, note, contexts))
+
+
+def _last_to_stop(readings: Mapping[str, Reading], note: Mapping[str, Any]) -> str:
+    """Return the host whose binlog will have the last commit. That may change while a restore is interrupted."""
+    if serving := [name for name, each in readings.items() if each.role]:
+        # The restoring host stops first, and another one takes the writes then.
+        return max(serving, key=lambda name: (name != note["host"], readings[name].role == "writer"))
+    stopped = {
+        name: int(each.facts["position"])
+        for name, each in readings.items()
+        if each.facts.get("history") == note["left"]
+    }
+    former: str = note.get("former", "")
+    return max(stopped, key=lambda name: (stopped[name], name == former), default=former)
 
 
 def _next_writer(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], writer: str) -> str:

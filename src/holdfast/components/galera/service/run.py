@@ -71,7 +71,7 @@ def main(facts: Facts) -> None:
     make_whole(DATA)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
-    if cluster in ended and read_json(RESTORE).get("phase") in HAS_DATA:
+    if cluster in ended and is_restored(cluster, read_json(RESTORE)):
         # These data go on as a cluster of their own, which gets its name when it starts.
         cluster, begin = f"restored {read_json(RESTORE)['since']}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
@@ -83,6 +83,14 @@ def main(facts: Facts) -> None:
     write_json(facts.starting, note_of_start)
     os.environ["PATH"] = f"{SST_PROGRAMS}:{os.environ['PATH']}"
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
+
+
+def is_restored(cluster: str, note: dict[str, Any]) -> bool:
+    """Tell whether data of a cluster are those that the last restore on this host has put in place.
+
+    Its note stays. A later restore on another host ends the cluster that came of it, whose data are then only old.
+    """
+    return note.get("phase") in HAS_DATA and cluster == note["goal"]["history"]
 
 
 def wait_for_data(facts: Facts) -> None:
