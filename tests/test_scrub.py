@@ -21,7 +21,7 @@ def mounts(tmp_path: Path) -> Mounts:
         (tmp_path / name / "app/link").symlink_to("/")
         (tmp_path / name / f".glusterfs-{name}").mkdir()
         os.mkfifo(tmp_path / name / "app/pipe")
-    return Mounts({name: tmp_path / name for name in "abc"}, tmp_path / "a")
+    return Mounts({name: tmp_path / name for name in "abc"}, tmp_path / "a", "a")
 
 
 def differing(mounts: Mounts) -> list[str]:
@@ -96,6 +96,24 @@ def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], stat
     said = reading.reason or reading.warning
     assert reading.state is state
     assert words in said if words else not said
+
+
+def test_a_scrub_removes_only_what_was_never_created(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(comparison, "PAUSE_S", 0)
+    monkeypatch.setattr(handles, "GFID", "user.gfid")
+    own, other = mounts.copies["a"] / "app", mounts.copies["b"] / "app"
+    for folder in ("folder", "full-folder"):
+        (own / folder).mkdir()
+    for file in ("file", "with-id", "on-two", "full-folder/file"):
+        (own / file).touch()
+    for file in ("on-two", "elsewhere"):
+        (other / file).touch()
+    (own / "new-link").symlink_to("2026")
+    (own / "written").write_text("data")
+    os.setxattr(own / "with-id", "user.gfid", uuid.uuid4().bytes)
+    removed, left = ([Path(each).name for each in paths] for paths in comparison.scrub(mounts))
+    assert removed == ["file", "folder", "new-link"]
+    assert left == ["elsewhere", "full-folder", "on-two", "with-id", "written"]
 
 
 def test_an_entry_gets_back_the_handle_that_a_power_cut_took(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -100,6 +100,21 @@ def test_entries_whose_creation_was_cut_off_can_be_used_and_deleted(site: LabClu
     as_application(site, "rm -r damaged")
 
 
+def test_an_entry_that_was_cut_off_on_one_server_and_renamed_on_the_others_is_removed(site: LabCluster) -> None:
+    """The others blame that server for the directory, and the engine cannot delete an entry without a gfid."""
+    as_application(site, "mkdir -p damaged")
+    site.inside("b", "bash", "-euc", f"{DAMAGE} touch file.part; mkdir folder.part; ln -s x link.part; sync -f .")
+    site.lab.power_off("b")
+    make = "seq 9 >file.part; mkdir folder.part; ln -s x link.part"
+    as_application(site, f"cd damaged; {make}; for each in file folder link; do mv $each.part $each; done")
+    site.lab.power_on("b")
+    site.ready()
+    a, b, c = copies(site, "damaged")
+    assert a == b == c
+    assert ".part" not in b
+    as_application(site, "rm -r damaged")
+
+
 def test_glusterd_starts_after_a_stop_in_the_middle_of_its_start(site: LabCluster) -> None:
     forked = "until [ $(pidof glusterd | wc -w) = 2 ]; do :; done"
     script = f"systemctl stop glusterd; systemctl start --no-block glusterd; {forked}; systemctl stop glusterd"

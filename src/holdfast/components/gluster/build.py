@@ -23,7 +23,7 @@ FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
-    *("comparison", "handles", "scrubbing", "daemon", "status", "__main__"),
+    *("handles", "comparison", "scrubbing", "daemon", "status", "__main__"),
 )
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.

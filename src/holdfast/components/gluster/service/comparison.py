@@ -18,6 +18,7 @@ from itertools import product
 from pathlib import Path
 
 from .facts import INTERNAL
+from .handles import remove_unfinished
 from .healing import is_marked, mark_of
 
 # Reading this attribute has the engine heal a file at once.
@@ -50,11 +51,13 @@ Versions = Mapping[str, Version]
 class Mounts:
     """Each copy by itself, by the engine's name for it, and all of them through a client that heals.
 
-    None of these mounts may follow links: an application makes them.
+    ``own``: the name of this server's copy, which is mounted without the engine. None of these mounts may follow
+    links: an application makes them.
     """
 
     copies: Mapping[str, Path]
     volume: Path
+    own: str
 
 
 def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
@@ -79,6 +82,8 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
                 known = is_known(mounts, path.parent if MISSING in versions.values() else path)
                 if not known and not attempts[path]:
                     unknown.add(path)
+                if [copy for copy, version in versions.items() if version != MISSING] == [mounts.own]:
+                    remove_unfinished(mounts.copies[mounts.own] / path)
                 heal(mounts, path, outvoted(versions) if attempts[path] and not known else ())
                 attempts[path] += 1
             if path in failed or changes[path] > CHANGES:

@@ -33,6 +33,21 @@ def restore(copy: Path) -> list[str]:
     return restored
 
 
+def remove_unfinished(entry: Path) -> None:
+    """Remove an entry of this server's copy whose creation was cut off: it has neither an id nor contents.
+
+    Only for one that no other copy has. The engine cannot delete it, and never finishes healing its directory.
+    """
+    with suppress(OSError):
+        found = entry.lstat()
+        if GFID in os.listxattr(entry, follow_symlinks=False):
+            return
+        if stat.S_ISDIR(found.st_mode):
+            entry.rmdir()
+        elif not (stat.S_ISREG(found.st_mode) and found.st_size):
+            entry.unlink()
+
+
 def _entries(copy: Path) -> Iterator[Path]:
     for folder, folders, names in os.walk(copy):
         if folder == str(copy):

@@ -124,11 +124,10 @@ def _mounted() -> Iterator[comparison.Mounts]:
                 file.write(configuration)
                 return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
 
-        own = stack.enter_context(_own_copy())
-        copies = {
-            name: own if f"remote-host {known.own}\n" in text else remote(text) for name, text in clients.items()
-        }
-        yield comparison.Mounts(copies, remote("".join((*clients.values(), replication[0])), *healer))
+        own = next(name for name, text in clients.items() if f"remote-host {known.own}\n" in text)
+        copies = {name: remote(text) for name, text in clients.items() if name != own}
+        copies[own] = stack.enter_context(_own_copy())
+        yield comparison.Mounts(copies, remote("".join((*clients.values(), replication[0])), *healer), own)
 
 
 def _own_copy() -> AbstractContextManager[Path]:
