@@ -2,6 +2,7 @@
 
 import json
 import os
+import threading
 import uuid
 from pathlib import Path
 
@@ -46,8 +47,17 @@ def test_what_only_some_copies_have_is_found(mounts: Mounts) -> None:
 
 def test_a_file_that_is_not_healed_is_reported(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
+    monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
     (mounts.copies["c"] / "app/2026/picture").write_text("")
     assert comparison.scrub(mounts) == ([], ["app/2026/picture"])
+
+
+def test_a_file_that_is_healed_late_is_not_given_up(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(comparison, "PAUSE_S", 0.01)
+    picture = mounts.copies["a"] / "app/2026/picture"
+    picture.write_text("")
+    threading.Timer(0.5, picture.write_text, ["whole"]).start()
+    assert comparison.scrub(mounts) == (["app/2026/picture"], [])
 
 
 WHOLE, CHANGED, OTHER, EMPTY = (Version("file", len(text), text) for text in ("whole", "wrong", "other", ""))
@@ -100,6 +110,7 @@ def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], stat
 
 def test_a_scrub_removes_only_what_was_never_created(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
+    monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
     monkeypatch.setattr(handles, "GFID", "user.gfid")
     own, other = mounts.copies["a"] / "app", mounts.copies["b"] / "app"
     for folder in ("folder", "full-folder"):

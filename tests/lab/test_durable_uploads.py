@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.components.gluster.build import SCRUB
+from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
 from lab.cluster import LabCluster, describe, own_cluster
 from lab.figures import Measured
 from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
@@ -124,12 +125,27 @@ def test_glusterd_starts_after_a_stop_in_the_middle_of_its_start(site: LabCluste
     site.ready()
 
 
+def test_a_scrub_gives_no_file_up_while_its_own_copy_restarts(site: LabCluster) -> None:
+    """As in a patch that goes on after a power cut."""
+    as_application(site, "mkdir -p damaged; seq 20000 >damaged/late")
+    whole = copies(site, "damaged")
+    healer = "until pgrep -f '[b]ackground-self-heal-count'; do sleep 0.1; done; sleep 0.7"
+    restart = "systemctl stop glusterd; sleep 20; systemctl start glusterd"
+    ended = f"while systemctl is-active -q {SCRUB}; do sleep 1; done"
+    script = f"{DAMAGE} truncate -s 0 late; systemctl start {SCRUB}; {healer}; {restart}; {ended}"
+    site.inside("a", "bash", "-euc", script, timeout_s=HEAL_TIMEOUT_S + 60)
+    assert "healed: 'app/damaged/late'" in site.inside("a", "journalctl", "--unit", SCRUB)
+    site.ready()
+    assert copies(site, "damaged") == whole
+    as_application(site, "rm -r damaged")
+
+
 def test_status_names_a_file_of_which_no_copy_is_known_to_be_right(site: LabCluster) -> None:
     as_application(site, "mkdir -p damaged; seq 20000 >damaged/hopeless")
     for host in ("b", "c"):
         site.inside(host, "bash", "-euc", f"{DAMAGE} change hopeless {host}")
     before = copies(site, "damaged")
-    site.inside("a", "systemctl", "start", "--wait", SCRUB)
+    site.inside("a", "systemctl", "start", "--wait", SCRUB, timeout_s=HEAL_TIMEOUT_S + 60)
     assert "damaged/hopeless" in describe(site.status())
     assert copies(site, "damaged") == before, "nothing is overwritten on a guess"
     as_application(site, "rm damaged/hopeless")

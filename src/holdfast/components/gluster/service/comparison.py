@@ -31,6 +31,8 @@ PAUSE_S = 1.5
 READERS, BATCH = 8, 256
 # How often a file is healed in vain, and how often it may have changed again, before it is given up.
 ATTEMPTS, CHANGES = 3, 5
+# No file is given up sooner: healing does nothing while a copy restarts, or another healer has locked the file.
+HEAL_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,13 +72,14 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
     attempts, changes = Counter[Path](), Counter[Path]()
     unknown, failed = set[Path](), set[Path]()
     found = differences(mounts, children(mounts, Path()))
+    deadline = time.monotonic() + HEAL_TIMEOUT_S
     while found:
         time.sleep(PAUSE_S)
         before, found = found, differences(mounts, found)
         for path, versions in list(found.items()):
             if versions != before.get(path):
                 changes[path] += 1
-            elif attempts[path] == ATTEMPTS:
+            elif attempts[path] >= ATTEMPTS and time.monotonic() > deadline:
                 failed.add(path)
             else:
                 known = is_known(mounts, path.parent if MISSING in versions.values() else path)

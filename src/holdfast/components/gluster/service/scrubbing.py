@@ -88,6 +88,9 @@ def scrub() -> None:
     try:
         with _mounted() as mounts:
             healed, differing = comparison.scrub(mounts)
+        # This server's copy is read without the engine, so the comparison does not notice when it is not served.
+        if differing and not _all_are_there():
+            raise OSError(errno.ENOTCONN, "a copy is out of reach")
     except OSError as error:
         if error.errno != errno.ENOTCONN:
             raise
