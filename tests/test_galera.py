@@ -17,6 +17,7 @@ from holdfast.components.galera.service.decision import (
     Answer,
     Note,
     decide,
+    is_stranded,
     newest,
     read_note,
 )
@@ -244,6 +245,13 @@ def test_a_writer_is_gone_when_the_cluster_has_no_such_member() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "4"}
     assert not should_claim(view_of(status, ["c", "a"], "a"))
     assert should_claim(view_of(status, ["c", "b"], "a"))
+
+
+def test_a_joiner_gives_up_soon_when_a_member_waits_for_it_and_late_when_all_are_silent() -> None:
+    assert is_stranded([READY, BUSY], 16.0)
+    assert not is_stranded([READY, BUSY], 6.0), "one slow answer of the donor"
+    assert not is_stranded([BUSY], 60.0), "the donor may be busy with the transfer"
+    assert is_stranded([], 121.0), "only a member that is ready can be forced"
 
 
 def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:

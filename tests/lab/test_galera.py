@@ -38,6 +38,14 @@ HISTORY = "SHOW STATUS LIKE 'wsrep_cluster_state_uuid'"
 TABLE = "CREATE OR REPLACE TABLE app.requests (id SERIAL PRIMARY KEY, server TEXT)"
 # As a page of PHP: it opens a session, computes, and writes. Prints the server that took it.
 REQUEST = "DO 1;\nsystem sleep 0.8\nINSERT INTO requests (server) VALUES (@@wsrep_node_name) RETURNING server;\n"
+# The member stops, and will need a state transfer, which stalls after some bytes.
+JOIN_IN_VAIN = """
+systemctl stop mariadb
+install -d -o mysql /var/lib/mysql/.sst
+nft add table inet stall
+nft add chain inet stall input '{{ type filter hook input priority -10; }}'
+nft add rule inet stall input tcp dport 4444 quota over {arrived_bytes} bytes counter drop
+"""
 # What one can suffer that leads a database. Four more drills have tests of their own.
 DRILLS = (
     "crash-during-switchover",
@@ -173,6 +181,25 @@ def test_a_member_that_is_voted_out_for_other_data_comes_back_with_a_copy(databa
         time.sleep(1)
     database.ready()
     assert marks(database, *database.hosts) == {"7\n"}
+
+
+@pytest.mark.parametrize("arrived_bytes", [0, 1_000_000])
+def test_joiners_start_anew_when_their_only_donor_loses_its_power(database: LabCluster, arrived_bytes: int) -> None:
+    database.healthy()
+    for host in "bc":
+        database.inside(host, "sh", "-ec", JOIN_IN_VAIN.format(arrived_bytes=arrived_bytes))
+    saved = mark(database, "a")
+    for host in "bc":
+        database.inside(host, "systemctl", "start", "mariadb")
+    until_s = time.monotonic() + STARTED_S
+    while all("packets 0 " in database.inside(host, "nft", "list", "table", "inet", "stall") for host in "bc"):
+        assert time.monotonic() < until_s, "no state transfer has begun"
+    database.lab.power_off("a")
+    for host in "bc":
+        database.inside(host, "nft", "delete", "table", "inet", "stall")
+    database.power("on", "a")
+    database.healthy(within_s=3 * STARTED_S)
+    assert marks(database, *"abc") == {saved}
 
 
 @pytest.mark.parametrize("drill", DRILLS)

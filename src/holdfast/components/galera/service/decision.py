@@ -17,12 +17,15 @@ When a person takes the cluster back to an earlier moment, one member gets the d
 then on the history that they had before counts for nothing (``ended``): whoever has data of it gets a copy.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 RUNS, READY, BUSY, RESTORES = "runs", "ready", "busy", "restores"
 # The position of a server that has never been in a cluster.
 NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
+# How long a joiner goes on without a donor: while another member waits for it, and while none does. A donor that is
+# only slow to answer must not cost a transfer of hours.
+STRANDED_S, UNHEARD_S = 15.0, 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +149,14 @@ def _reason(name: str, ready: Mapping[str, Answer]) -> str:
         return "nobody has data yet"
     others = ", ".join(f"{other} {each.position}" for other, each in ready.items() if other != name)
     return f"its data are the newest (position {ready[name].position}; {others or 'nobody else is needed'})"
+
+
+def is_stranded(phases: Collection[str], unheard_s: float) -> bool:
+    """Tell whether a joiner waits for a state transfer that nobody is left to give. Galera would wait for ever.
+
+    ``phases``: of the other members that answer. ``unheard_s``: how long none of them has said that it `RUNS`.
+    """
+    return unheard_s > (STRANDED_S if READY in phases else UNHEARD_S)
 
 
 def read_note(text: str) -> Note | None:

@@ -14,6 +14,11 @@ USER = "mysql"
 DATA = Path("/var/lib/mysql")
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.
 COPIES = DATA / ".copies"
+# The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
+# So it stands for data that are not whole, here as well.
+UNFINISHED = ".sst"
+# Our `mariadb-backup` leaves it when all data of a state transfer have arrived.
+RECEIVED = Path("/run/mysqld/sst-received")
 # Whom a person has given up, for the start that is waiting now.
 FORCED = Path("/run/mysqld/forced.json")
 # Of the restore that was begun here last; root writes it, and everybody may read it.

@@ -21,10 +21,12 @@ from .facts import (
     DATA,
     EMPTY,
     FORCED,
+    RECEIVED,
     RESTORE,
     SEED,
     SEED_NOTE,
     SEED_WANTED,
+    UNFINISHED,
     Facts,
     ended_here,
     read_facts,
@@ -35,11 +37,9 @@ from .peers import answer_of, state_from, states
 from .roles import WRITER
 
 SERVER = "/usr/sbin/mariadbd"
+BOOTSTRAP = "--wsrep-new-cluster"
 NOTE = DATA / "gvwstate.dat"
-# The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
-# So it stands for data that are not whole, here as well.
-UNFINISHED = ".sst"
-# That script finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
+# The script of an SST finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
 SST_PROGRAMS = "/usr/local/lib/holdfast/galera-sst"
 # As Debian does when the package is installed.
 INSTALL = (
@@ -65,7 +65,7 @@ def main(facts: Facts) -> None:
     failed = failed_starts(read_json(facts.starting), time.monotonic())
     write_json(facts.starting, {"phase": BUSY, "why": starting_words(failed)})
     # What was said for an earlier start does not hold for this one.
-    for path in (FORCED, EMPTY, SEED_WANTED):
+    for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED):
         path.unlink(missing_ok=True)
     wait_for_data(facts)
     make_whole(DATA)
@@ -80,7 +80,8 @@ def main(facts: Facts) -> None:
     # Galera would start a cluster by itself from this file. There is one way to start one, and that is `decision.py`.
     NOTE.unlink(missing_ok=True)
     note_of_start = {"phase": BUSY, "why": starting_words(failed), "failed": failed, "begun_s": time.monotonic()}
-    write_json(facts.starting, note_of_start)
+    # A joiner writes its pid file only after the state transfer.
+    write_json(facts.starting, note_of_start | ({} if BOOTSTRAP in options else {"joiner_pid": os.getpid()}))
     os.environ["PATH"] = f"{SST_PROGRAMS}:{os.environ['PATH']}"
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
 
@@ -185,7 +186,7 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
             # The person may have said it on another host.
             forced = any(each.without for each in answers.values())
             allow_start(anew=forced)
-            return ["--wsrep-new-cluster", *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
+            return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
         write_json(facts.starting, state_from(replace(own, why=decision.why)) | seeding)
         time.sleep(PAUSE_S)
 

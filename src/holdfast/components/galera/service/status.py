@@ -18,13 +18,25 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, ClassVar
 
-from .decision import BUSY, READY, RESTORES, RUNS
-from .facts import HANDED_OVER, RESTORE, Facts, ended_here, read_facts, read_json, write_json
+from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
+from .facts import (
+    DATA,
+    HANDED_OVER,
+    RECEIVED,
+    RESTORE,
+    UNFINISHED,
+    Facts,
+    ended_here,
+    read_facts,
+    read_json,
+    write_json,
+)
 from .figures import QUESTION, page
 from .peers import states
 from .roles import WRITER, View, is_left_out, role_of, should_claim, view_of
 from .session import Session, SilentError, StatementError, change_writer, quoted
 
+PID_FILE = Path("/run/mysqld/mysqld.pid")
 LOOK_S = 0.2
 # What was seen last holds so long: a server that hangs is none. On a busy host an answer takes over a second, and
 # routers end all sessions of a writer that is taken for dead. (One that has ended is noticed at once.)
@@ -67,7 +79,7 @@ class Member:
         self._view: View | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
         self._figures: list[str] = []
-        self._served_s = time.monotonic()
+        self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
         self._why = "does not run"
         self._left_out = 0
         self._writing = threading.Thread()
@@ -86,6 +98,7 @@ class Member:
             # 2002: nobody listens at its socket.
             self._why = "does not run" if "ERROR 2002" in str(error) else f"hangs: {error}"
             self._view, self._figures, self._left_out = None, [], 0
+            self._watch_joiner()
             return
         if view.serves:
             self._served_s, self._left_out = time.monotonic(), 0
@@ -119,9 +132,24 @@ class Member:
         phases = [state.get("phase") for state in others]
         self._left_out = self._left_out + 1 if is_left_out(self.facts.own, others) else 0
         if READY in phases and RUNS not in phases:
-            kill_server("has no majority, and others wait to start")
+            kill_server(server_pid(), "has no majority, and others wait to start")
         elif self._left_out >= LEFT_OUT:
-            kill_server("has left the cluster, which goes on")
+            kill_server(server_pid(), "has left the cluster, which goes on")
+
+    def _watch_joiner(self) -> None:
+        """End a joiner whose donors are all gone. It answers nobody, and they would wait for it once back."""
+        starting, now_s = read_json(self.facts.starting), time.monotonic()
+        pid = starting.get("joiner_pid")
+        # A copy that has arrived needs no donor, and may be the last one.
+        if pid in (None, server_pid()) or (RECEIVED.exists() and (DATA / UNFINISHED).exists()):
+            self._donor_seen_s = now_s
+        elif now_s - self._donor_asked_s > ALONE_S:
+            phases = [str(state.get("phase")) for state in states(self.facts, self.facts.others).values()]
+            self._donor_asked_s = now_s
+            if RUNS in phases:
+                self._donor_seen_s = now_s
+            elif is_stranded(phases, now_s - max(self._donor_seen_s, starting["begun_s"])):
+                kill_server(pid, "waits for a state transfer, and no donor is left")
 
     def _remember(self, view: View) -> None:
         """Write down who is in the cluster: who is forced to go on without them can be told what that costs."""
@@ -183,11 +211,20 @@ class Member:
         }
 
 
-def kill_server(why: str) -> None:
+def server_pid() -> int | None:
+    """Return the process id of the server that was last to open its data; None when there is none."""
+    try:
+        return int(PID_FILE.read_text())
+    except (OSError, ValueError):
+        return None
+
+
+def kill_server(pid: int | None, why: str) -> None:
     """End the server, and not by a clean stop, which would remove the note of who was in the cluster last."""
     print(f"{why}: the server is started anew", flush=True)
-    with suppress(OSError, ValueError):
-        os.kill(int(Path("/run/mysqld/mysqld.pid").read_text()), signal.SIGKILL)
+    if pid:
+        with suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
 
 
 class Page(BaseHTTPRequestHandler):
