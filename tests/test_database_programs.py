@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.postgres.service import moment, restore, roles, start
 from holdfast.components.postgres.service.facts import read_facts
 from holdfast.components.postgres.service.trial import parameters, quoted
-from holdfast.model.dcs import DcsError
+from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from sqlkit import facts

@@ -75,3 +75,55 @@ def test_shell_that_moves_files_flushes_them() -> None:
         ),
         "mv flushes nothing: sync the file before it, and the folder after it",
     )
+
+
+# What `host/` has one way for: the names that do it otherwise, and the way.
+ONE_WAY = {
+    r"subprocess\.\w+|os\.(system|popen|spawn\w+|posix_spawnp?)": "host.commands, which demands a timeout",
+    r"fcntl\.(flock|lockf)": "host.locks",
+}
+# Who does one of those by itself, each with its reason.
+DOES_IT_ITSELF = {
+    "host/": "the one way",
+    "runner/onhost/switch.py": "it undoes a fault when nothing else of ours may work, so it imports nothing of ours",
+}
+# Who sleeps in a loop by itself, each with its reason.
+PACES_ITSELF = {
+    **DOES_IT_ITSELF,
+}
+
+
+def server_code() -> list[Path]:
+    return [path for path in house.modules().values() if {"service", "onhost", "host"} & set(path.parent.parts[-2:])]
+
+
+def calls(node: ast.AST, names: str) -> list[ast.Call]:
+    found = (each for each in ast.walk(node) if isinstance(each, ast.Call))
+    return [each for each in found if re.fullmatch(names, ast.unparse(each.func))]
+
+
+def test_code_on_servers_runs_commands_and_takes_locks_in_one_way() -> None:
+    must_be_empty(
+        (
+            f"{house.name(path)}:{call.lineno}: use {way}"
+            for path in server_code()
+            if not is_among(path, DOES_IT_ITSELF)
+            for names, way in ONE_WAY.items()
+            for call in calls(house.tree(path), names)
+        ),
+        "what is written twice is mended once",
+    )
+
+
+def test_code_on_servers_waits_in_one_way() -> None:
+    must_be_empty(
+        (
+            f"{house.name(path)}:{call.lineno}"
+            for path in server_code()
+            if not is_among(path, PACES_ITSELF)
+            for loop in house.nodes(path)
+            if isinstance(loop, ast.While | ast.For)
+            for call in calls(loop, r"(time\.)?sleep")
+        ),
+        "a wait has an end, and says what it waits for: use host.waiting",
+    )

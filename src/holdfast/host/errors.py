@@ -2,4 +2,8 @@
 
 
 class Failed(Exception):
-    """Something could not be brought about; the message says why."""
+    """An operation failed; the message says why."""
+
+
+class TimedOut(Failed):
+    """A command, a wait or a lock reached its timeout. That is no answer: what was asked is still unknown."""

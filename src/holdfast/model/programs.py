@@ -4,21 +4,21 @@ Members of one host may have the same package: each brings it, and there is one 
 """
 
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from hashlib import sha256
 from typing import Any
 
 from holdfast.model.component import Neighbour
 from holdfast.model.parts import Directory, Effect, File, Part, literal
-from holdfast.model.templates import module, program
+from holdfast.model.templates import module, program, submodules
 from holdfast.model.watch import Probe
 
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"
-# Each after those that it imports.
-HOST_MODULES = ("holdfast.host.errors", "holdfast.host.files")
+_IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 # Options, not variables: engines that a program starts would inherit PYTHONSAFEPATH, and some have Python scripts.
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
@@ -52,12 +52,17 @@ def host_library() -> tuple[Part, ...]:
     It is early: a timer may start a program in the moment after that was written.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host")
-    return (*map(Directory, folders), *(replace(shared(name), early=True) for name in HOST_MODULES))
+    return (*map(Directory, folders), *(replace(shared(name), early=True) for name in submodules("holdfast.host")))
 
 
-def dcs_client() -> tuple[Part, ...]:
-    """Return `model/dcs.py` as programs import it, those in a package and those in a file of their own."""
-    return (Directory(f"{LIBRARY}/holdfast/model"), shared("holdfast.model.dcs"))
+@cache
+def with_imports(name: str) -> tuple[str, ...]:
+    """Return a module and all modules of Holdfast that it imports, each after those that it needs."""
+    needed: list[str] = []
+    for source, names in _IMPORT.findall(module(name)):
+        is_package = bool(submodules(source))
+        needed += [f"{source}.{each}" for each in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
+    return (*dict.fromkeys(each for one in needed for each in with_imports(one)), name)
 
 
 def shared(name: str) -> File:

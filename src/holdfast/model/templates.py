@@ -6,6 +6,7 @@ from functools import cache
 from importlib.resources import files
 from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import iter_modules
 
 from jinja2 import BytecodeCache, Environment, PackageLoader, StrictUndefined
 from jinja2.bccache import Bucket
@@ -74,6 +75,14 @@ def module(name: str) -> str:
     if found is None or found.origin is None:
         raise FileNotFoundError(f"there is no module {name}")
     return Path(found.origin).read_text()
+
+
+@cache
+def submodules(name: str) -> tuple[str, ...]:
+    """Return the full names of the modules in a package; none if ``name`` is a plain module."""
+    found = find_spec(name)
+    folders = found.submodule_search_locations if found else None
+    return tuple(f"{name}.{each.name}" for each in iter_modules(folders or ()))
 
 
 @cache

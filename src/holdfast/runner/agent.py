@@ -10,33 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.model.errors import KnownError
-from holdfast.model.programs import HOST_MODULES
+from holdfast.model.programs import with_imports
 from holdfast.model.templates import module
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
-# Each request carries the modules that it needs, and no more: looking is frequent, and must stay cheap.
-_PARTS = ("basics", "ledger", "names", "certificates", "units", "pieces", "manifests", "look")
-_MODULES = {
-    "look": (*_PARTS, "entry"),
-    "act": (*_PARTS, "packages", "act", "entry"),
-    "retire": (*_PARTS, "packages", "act", "retire", "entry"),
-    "unpack": ("basics", "ledger", "archives", "pieces", "manifests", "unpack", "entry"),
-    "observe": ("basics", "observe", "entry"),
-    "survey": ("basics", "observe", "units", "pieces", "manifests", "survey", "entry"),
-    "evidence": ("basics", "connect", "evidence", "entry"),
-    "connect": ("basics", "connect", "entry"),
-    "audit": ("basics", "audit", "entry"),
-    "usage": ("basics", "units", "usage", "entry"),
-    "hold": ("basics", "ledger", "task", "hold", "entry"),
-    "task": ("basics", "task", "entry"),
-    "state": ("basics", "ledger", "archives", "state", "entry"),
-    "build": (*_PARTS, "packages", "archives", "unpack", "build", "entry"),
-    "storage": (*_PARTS, "packages", "storage", "entry"),
-    "fault": ("basics", "switch", "fault", "entry"),
-    "watch": ("basics", "observe", "neighbours", "watch", "entry"),
-}
-_WITHOUT_FILES = ("observe", "evidence", "connect", "usage", "watch")
 # The first line of standard input holds the modules and the request; what follows it is left for them to read.
 _BOOT = (
     "import sys,json,types,zlib,base64\n"
@@ -57,10 +35,10 @@ class AskError(KnownError):
 
 @cache
 def _modules(ask: str) -> list[tuple[str, str]]:
+    """Each request carries the modules that it needs, and no more: looking is frequent, and must stay cheap."""
     parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.runner", _PACKAGE)]
-    own = [(f"{_PACKAGE}.{name}", source(name)) for name in _MODULES[ask]]
-    floor = [name for name in HOST_MODULES if name.endswith("errors") or ask not in _WITHOUT_FILES]
-    return parents + [(name, module(name)) for name in floor] + own
+    needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{ask}"), *with_imports(f"{_PACKAGE}.entry")))
+    return parents + [(name, module(name)) for name in needed]
 
 
 def source(name: str) -> str:

@@ -10,7 +10,7 @@ from holdfast.components.app.spec import Job, Worker, called, options_of, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import dcs_client, digest
+from holdfast.model.programs import digest, host_library
 from holdfast.model.spec import Layer
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms
@@ -104,7 +104,7 @@ def guard_parts(context: Context) -> Iterator[Part]:
     own, folder = guard(layer), settings_file(layer).rpartition("/")[0]
     timers = {name: _timer(layer, name) for name in jobs}
     units = [service(layer, "worker", name) for name in workers]
-    client = dcs_client()
+    client = host_library()
     yield Package("python3")
     yield from client
     yield File(guard_program(layer), program(__package__, "single"), mode=0o755, unit=own, effect=Effect.RESTART)

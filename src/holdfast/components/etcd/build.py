@@ -2,7 +2,6 @@
 
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import dcs_client
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms
@@ -37,7 +36,6 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificates(context.host.name),
         File("/etc/default/etcd", _settings(context), unit=UNIT, effect=Effect.RESTART),
         Directory("/usr/local/lib/holdfast"),
-        *dcs_client(),
         File(START, program(__package__, "start"), mode=0o755),
         File(MEMBERS, program(__package__, "members"), mode=0o755),
         File(STOP, program(__package__, "stop"), mode=0o755),

@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
 from holdfast.model.parts import Directory, Effect, File, Link, Package, Part, Unit, literal, value
-from holdfast.model.programs import PROBES, dcs_client, launcher, package, probing, shared
+from holdfast.model.programs import PROBES, launcher, package, probing, shared
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import DcsTerms
@@ -48,7 +48,6 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(STATE, mode=0o700),
         *package(__package__, "patch_tool", MODULES),
         launcher("patch", "patch_tool "),
-        *dcs_client(),
         shared("holdfast.model.updates"),
         *_certificates(context.host.name, PURPOSE),
         *(_certificates(context.host.name, "dcs") if keeps_lock else ()),

@@ -23,7 +23,7 @@ from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, s
 from holdfast.components.postgres.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
-from holdfast.model.programs import dcs_client, digest, launcher, package
+from holdfast.model.programs import digest, launcher, package
 from holdfast.model.rotation import Phase, new
 from holdfast.model.sites import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
@@ -119,7 +119,6 @@ def _scripts(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
     return (
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
-        *dcs_client(),
         launcher("postgres-tool", f"{PACKAGE}."),
         # Whoever keeps backups tries them by it.
         *((launcher("postgres-copy", f"{PACKAGE}.copy "),) if _archive(context) else ()),

@@ -13,8 +13,8 @@ from functools import partial
 from itertools import cycle
 from typing import Any
 
-from holdfast.model import dcs
-from holdfast.model.dcs import ask_once, credentials
+from holdfast.host import dcs
+from holdfast.host.dcs import ask_once, credentials
 
 TLS = "/etc/etcd/tls"
 ANSWER_S = 3.0

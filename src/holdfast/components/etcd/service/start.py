@@ -19,9 +19,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import files
-from holdfast.model import dcs
-from holdfast.model.dcs import ask_once, credentials
+from holdfast.host import dcs, files
+from holdfast.host.dcs import ask_once, credentials
 
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")

@@ -9,8 +9,8 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from holdfast.model import dcs
-from holdfast.model.dcs import ask_once, credentials
+from holdfast.host import dcs
+from holdfast.host.dcs import ask_once, credentials
 
 TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"

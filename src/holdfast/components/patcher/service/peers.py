@@ -10,7 +10,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from holdfast.model.dcs import DcsError, credentials
+from holdfast.host.dcs import DcsError, credentials
 from holdfast.model.probing import readings
 from holdfast.model.updates import Phase, Turn
 from holdfast.model.watch import Reading, State

@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from holdfast.model.dcs import Gateway, credentials, decoded, encoded
+from holdfast.host.dcs import Gateway, credentials, decoded, encoded
 
 from .facts import Facts
 

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from holdfast.model.dcs import DcsError
+from holdfast.host.dcs import DcsError
 
 from .dcs import RESTORES, dcs_of
 from .drops import last_drop

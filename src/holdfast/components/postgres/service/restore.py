@@ -20,7 +20,7 @@ from types import FrameType
 from typing import Any
 
 from holdfast.host import files
-from holdfast.model.dcs import DcsError
+from holdfast.host.dcs import DcsError
 
 from . import roles
 from .api import Api, LateError, wait_until

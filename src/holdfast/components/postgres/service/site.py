@@ -18,8 +18,8 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.dcs import DcsError
 from holdfast.model import sites
-from holdfast.model.dcs import DcsError
 from holdfast.model.sites import Report, View
 
 from . import far_archive, standby

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.model.dcs import DcsError, credentials
+from holdfast.host.dcs import DcsError, credentials
 
 from .dcs import INITIALIZE, RESTORE, Dcs, Note, waits
 from .facts import Facts, read_facts

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from holdfast.model.dcs import ask, ask_once, connect
+from holdfast.host.dcs import ask, ask_once, connect
 
 from .values import DatabaseRole
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from holdfast.model.dcs import decoded, encoded
+from holdfast.host.dcs import decoded, encoded
 
 from .values import ANSWERS, DOUBTS, PROMISES, Lead, Note, Standing, Sync, Txn, View
 

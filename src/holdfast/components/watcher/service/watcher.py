@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.host import files
-from holdfast.model.dcs import DcsError
+from holdfast.host.dcs import DcsError
 
 from . import fencing
 from .fencing import FenceError

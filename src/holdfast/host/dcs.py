@@ -1,5 +1,4 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The client of the dcs that programs on servers share; to a design it is text.
+"""The client of the dcs.
 
 The dcs is spoken to through its JSON gateway. How long an answer may take, and how often members are asked, is each
 program's own affair: a lease that runs out has no patience, a restore has.

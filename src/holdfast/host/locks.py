@@ -1,0 +1,35 @@
+"""The one way to exclude other processes of this host: flock(2), which ends with its holder."""
+
+import fcntl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TextIO
+
+from holdfast.host import files
+from holdfast.host.errors import TimedOut
+from holdfast.host.waiting import holds_within
+
+
+class Busy(TimedOut):
+    """Another process held the lock until the timeout."""
+
+
+@contextmanager
+def locked(path: Path, timeout_s: float) -> Iterator[TextIO]:
+    """Hold an exclusive lock, and yield its file, which is created if need be. Timeout 0 tries once.
+
+    Raises Busy; see also `files.opened`.
+    """
+    with files.locking(path) as file:
+        if not holds_within(lambda: _acquire(file), timeout_s, interval_s=0.05):
+            raise Busy(f"another process holds the lock {path}")
+        yield file
+
+
+def _acquire(file: TextIO) -> bool:
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

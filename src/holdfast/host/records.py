@@ -1,0 +1,137 @@
+"""Typed records: frozen dataclasses and named tuples, read from JSON and written as JSON.
+
+Keys that a record does not know are ignored, and a missing key takes the field's default. So two versions of a
+program can read each other's files and messages during a rolling change.
+"""
+
+import dataclasses
+import json
+from collections.abc import Mapping, Sequence
+from enum import Enum
+from functools import cache
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints
+
+from holdfast.host import files
+from holdfast.host.errors import Failed
+
+T = TypeVar("T")
+
+
+class Malformed(Failed, ValueError):
+    """Data does not have the shape of its record; the message names the field, never its value."""
+
+
+def load(kind: type[T], data: object) -> T:
+    """Return JSON data as a value of a type: a record, enum, path, literal, union, scalar, or a container of those.
+
+    Raises Malformed.
+    """
+    return cast(T, _load(kind, data, getattr(kind, "__name__", "record")))
+
+
+def parse(kind: type[T], text: str | bytes) -> T:
+    """Return the value in a JSON text. Raises Malformed."""
+    try:
+        data = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise Malformed(f"not JSON: {error}") from None
+    return load(kind, data)
+
+
+def read(kind: type[T], path: Path) -> T:
+    """Return the value in a file. Raises Malformed, and OSError as `files.reading` does."""
+    with files.reading(path) as file:
+        return parse(kind, file.read())
+
+
+def read_or(kind: type[T], path: Path, default: T) -> T:
+    """Return the value in a file, or ``default`` if it is missing or malformed: for what can be found out again."""
+    try:
+        return read(kind, path)
+    except (FileNotFoundError, Malformed):
+        return default
+
+
+def dump(value: object) -> Any:
+    """Return a value as JSON data; the inverse of `load`."""
+    if dataclasses.is_dataclass(value) or hasattr(value, "_fields"):
+        return {name: dump(getattr(value, name)) for name in _fields(type(value))}
+    if isinstance(value, Mapping):
+        return {key: dump(each) for key, each in value.items()}
+    if isinstance(value, list | tuple | frozenset):
+        return [dump(each) for each in (sorted(value) if isinstance(value, frozenset) else value)]
+    return value.value if isinstance(value, Enum) else str(value) if isinstance(value, Path) else value
+
+
+def text(value: object) -> str:
+    """Return a value as one line of JSON."""
+    return json.dumps(dump(value))
+
+
+def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: int = -1) -> None:
+    """Put a value into a file, durably; see `files.replace`."""
+    files.replace(path, text(value), mode, owner, group)
+
+
+@cache
+def _fields(kind: type) -> dict[str, Any]:
+    names = [each.name for each in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else kind._fields  # type: ignore[attr-defined]
+    hints = get_type_hints(kind)
+    return {name: hints[name] for name in names}
+
+
+def _load(kind: Any, data: Any, place: str) -> Any:
+    origin, inner = get_origin(kind) or kind, get_args(kind)
+    if kind in (Any, object) or (origin is Literal and data in inner):
+        return data
+    if origin in (Union, UnionType):
+        return _load_union(inner, data, place)
+    if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields"):
+        return _load_record(kind, data, place)
+    if origin in (dict, Mapping) and isinstance(data, dict):
+        return {_key(inner[0], key, place): _load(inner[1], each, f"{place}.{key}") for key, each in data.items()}
+    if origin in (list, tuple, frozenset, Sequence) and isinstance(data, list | tuple):
+        kinds = inner if origin is tuple and ... not in inner else inner[:1] * len(data)
+        if len(kinds) == len(data):
+            items = (_load(each, item, f"{place}[]") for each, item in zip(kinds, data, strict=True))
+            return tuple(items) if origin is Sequence else origin(items)
+    return _load_scalar(kind, data, place)
+
+
+def _key(kind: Any, key: str, place: str) -> Any:
+    """JSON has only texts for keys."""
+    return _load(kind, int(key) if kind is int and str(key).isdecimal() else key, place)
+
+
+def _load_scalar(kind: Any, data: Any, place: str) -> Any:
+    if type(data) is kind and kind in (str, int, float, bool, NoneType):
+        return data
+    is_enum = isinstance(kind, type) and issubclass(kind, Enum)
+    if is_enum or (kind, type(data)) in ((float, int), (Path, str)):
+        try:
+            return kind(data)
+        except (ValueError, OverflowError):
+            pass
+    raise Malformed(f"{place}: expected {getattr(kind, '__name__', kind)}, found {type(data).__name__}")
+
+
+def _load_union(kinds: tuple[Any, ...], data: Any, place: str) -> Any:
+    errors = []
+    for each in kinds:
+        try:
+            return _load(each, data, place)
+        except Malformed as error:
+            errors.append(error)
+    raise errors[0]
+
+
+def _load_record(kind: Any, data: Any, place: str) -> Any:
+    if not isinstance(data, dict):
+        raise Malformed(f"{place}: expected an object, found {type(data).__name__}")
+    given = {name: _load(each, data[name], f"{place}.{name}") for name, each in _fields(kind).items() if name in data}
+    try:
+        return kind(**given)
+    except TypeError as error:
+        raise Malformed(f"{place}: {error}") from None
