@@ -14,7 +14,7 @@ import pytest
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.readings import read_member
-from holdfast.components.galera.service import copies, log, run
+from holdfast.components.galera.service import binlog_files, copies, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import host
 from holdfast.components.postgres.service import copy, start
@@ -96,10 +96,10 @@ def test_a_replica_whose_rewind_was_cut_off_is_copied_anew() -> None:
 
 
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
-    assert log.is_loss("DROP TABLE precious in shop")
-    assert not log.is_loss(f"DROP TABLE shop.{log.LOADING}")
-    assert not log.is_loss(f"DROP TABLE shop.{copies.HALF}")
-    assert not log.is_loss("")
+    assert binlog_files.is_loss("DROP TABLE precious in shop")
+    assert not binlog_files.is_loss(f"DROP TABLE shop.{binlog_files.LOADING}")
+    assert not binlog_files.is_loss(f"DROP TABLE shop.{copies.HALF}")
+    assert not binlog_files.is_loss("")
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

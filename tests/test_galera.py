@@ -21,7 +21,7 @@ from holdfast.components.galera.service.decision import (
     newest,
     read_note,
 )
-from holdfast.components.galera.service.roles import View, is_left_out, role_of, should_claim, view_of
+from holdfast.components.galera.service.roles import ServerStatus, is_left_out, role_of, server_status, should_claim
 from holdfast.model.watch import Output, State
 
 ORDER = ("a", "b", "c")
@@ -224,8 +224,10 @@ def test_who_still_runs_with_data_that_were_left_is_nobody_to_join() -> None:
     assert decide("c", ORDER, {"a": replace(restored, phase=RUNS), "c": ready(9)}).act == "join"
 
 
-def view(writer: str, members: tuple[str, ...] = ORDER, *, primary: bool = True, state: int = 4) -> View:
-    return View(primary, ready=primary, state=state, members=members, cluster=CLUSTER, position=1, writer=writer)
+def view(writer: str, members: tuple[str, ...] = ORDER, *, primary: bool = True, state: int = 4) -> ServerStatus:
+    return ServerStatus(
+        primary, ready=primary, state=state, members=members, cluster=CLUSTER, position=1, writer=writer
+    )
 
 
 def test_the_writer_is_who_all_members_know_as_such() -> None:
@@ -243,8 +245,8 @@ def test_a_writer_is_replaced_when_it_has_left_the_cluster_only() -> None:
 
 def test_a_writer_is_gone_when_the_cluster_has_no_such_member() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "4"}
-    assert not should_claim(view_of(status, ["c", "a"], "a"))
-    assert should_claim(view_of(status, ["c", "b"], "a"))
+    assert not should_claim(server_status(status, ["c", "a"], "a"))
+    assert should_claim(server_status(status, ["c", "b"], "a"))
 
 
 def test_a_joiner_gives_up_soon_when_a_member_waits_for_it_and_late_when_all_are_silent() -> None:

@@ -9,9 +9,9 @@ import pytest
 
 from holdfast.components.galera.service.archive import answer, is_due, last_time
 from holdfast.components.galera.service.kept import (
-    Goal,
     Kept,
     NoBackupError,
+    RecoveryTarget,
     base_of,
     history_at,
     lacks_log,
@@ -53,27 +53,27 @@ def test_log_goes_on_behind_the_oldest_backup_that_it_can_still_be_joined_to() -
 
 def test_a_backup_fits_only_if_it_ended_before_the_moment_and_is_of_its_history() -> None:
     kept = (full(100, 5), full(200, 9), full(300, 7, "two"))
-    assert base_of(kept, Goal("one", at=250)).ended == 200
-    assert base_of(kept, Goal("one", at=150)).ended == 100
-    assert base_of(kept, Goal("one")).ended == 200
+    assert base_of(kept, RecoveryTarget("one", at=250)).ended == 200
+    assert base_of(kept, RecoveryTarget("one", at=150)).ended == 100
+    assert base_of(kept, RecoveryTarget("one")).ended == 200
     assert [history_at(kept, at) for at in (250, 295)] == ["one", "two"]
     with pytest.raises(NoBackupError, match="no backup ended before"):
-        base_of(kept, Goal("two", at=250))
+        base_of(kept, RecoveryTarget("two", at=250))
     with pytest.raises(NoBackupError, match="no backup is that old"):
         history_at(kept, 50)
 
 
 def test_a_goal_ends_before_what_it_must_not_have() -> None:
-    assert [Goal("one", at=9, before=7).wants(number, 1) for number in (6, 7)] == [True, False]
-    assert [Goal("one", at=9).wants(1, began) for began in (8, 9)] == [True, False]
-    assert Goal("one").wants(10**9, NOON)
+    assert [RecoveryTarget("one", at=9, before=7).wants(number, 1) for number in (6, 7)] == [True, False]
+    assert [RecoveryTarget("one", at=9).wants(1, began) for began in (8, 9)] == [True, False]
+    assert RecoveryTarget("one").wants(10**9, NOON)
 
 
 def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
     kept = (full(100, 5), log(5, 20, 140), log(30, 40, 200))
-    assert [lacks_log(kept, kept[0], Goal("one", at=at), 20) for at in (130, 170)] == [False, True]
-    assert [lacks_log(kept, kept[0], Goal("one", 130, before), 20) for before in (21, 22)] == [False, True]
-    assert not lacks_log(kept[:2], kept[0], Goal("one", at=170), 20), "nobody wrote since"
+    assert [lacks_log(kept, kept[0], RecoveryTarget("one", at=at), 20) for at in (130, 170)] == [False, True]
+    assert [lacks_log(kept, kept[0], RecoveryTarget("one", 130, before), 20) for before in (21, 22)] == [False, True]
+    assert not lacks_log(kept[:2], kept[0], RecoveryTarget("one", at=170), 20), "nobody wrote since"
 
 
 def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
@@ -150,4 +150,4 @@ def test_data_are_replaced_and_come_back_wherever_that_was_cut_off(tmp_path: Pat
 
 def test_a_backup_of_another_place_is_as_good() -> None:
     kept = (full(100, 5), replace(full(200, 9), place="c"))
-    assert base_of(kept, Goal("one")).place == "c"
+    assert base_of(kept, RecoveryTarget("one")).place == "c"

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from holdfast.components.galera.service import standby
-from holdfast.components.galera.service.log import since
+from holdfast.components.galera.service.binlog_files import since
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
 from holdfast.model.sites import Report, Term
 

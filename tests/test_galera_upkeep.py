@@ -13,7 +13,7 @@ from holdfast.components.galera.archive import back_up, inventory
 from holdfast.components.galera.parameters import fault_of, written
 from holdfast.components.galera.service.arbitrate import has_ended, obstacle
 from holdfast.components.galera.service.archive import answer
-from holdfast.components.galera.service.figures import page
+from holdfast.components.galera.service.metrics import page
 from holdfast.components.galera.service.reload import changes
 from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
 from holdfast.components.galera.settings import DEFAULTS, parameters

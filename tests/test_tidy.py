@@ -45,7 +45,7 @@ DECIDING = {
     for component, names in {
         "watcher": ("protocol", "values", "views"),
         "nginx": ("weighting", "liveness", "views"),
-        "galera": ("decision", "figures", "roles"),
+        "galera": ("decision", "metrics", "roles"),
     }.items()
     for name in names
 }

@@ -129,7 +129,7 @@ def test_the_file_the_recovery_key_and_the_storage_bring_everything_back(
         site.holdfast("backup", "run", "-y")
         # Only the log has this one.
         sql(site, "CREATE TABLE app_album.late (id INT PRIMARY KEY); INSERT INTO app_album.late VALUES (7)")
-        last = json.loads(site.inside(site.leader("galera"), *tool("log", "files")))[-1]["upto"]
+        last = json.loads(site.inside(site.leader("galera"), *tool("binlog_files", "files")))[-1]["upto"]
         wait_until("the storage has the log", lambda: has_log(site, last))
         wait_until("the storage has the state", lambda: has_state(site))
         key, trusted = Vault.beside(site.file).recovery_key, ssl.create_default_context(cafile=site.authority)

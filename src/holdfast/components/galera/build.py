@@ -44,7 +44,7 @@ from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, leaves
-from holdfast.model.templates import render
+from holdfast.model.templates import program, render
 
 PACKAGE = "galera_tool"
 MODULES = (
@@ -53,16 +53,15 @@ MODULES = (
     "arbitrate",
     "archive",
     "binlog",
+    "binlog_files",
     "copies",
     "decision",
     "facts",
-    "figures",
     "force",
-    "handover",
     "kept",
-    "log",
-    "moment",
+    "metrics",
     "peers",
+    "recovery_target",
     "reload",
     "restore",
     "roles",
@@ -72,6 +71,8 @@ MODULES = (
     "status",
     "store",
 )
+# What `service/switchover.py` is called on servers. The name stays: apply also runs it on hosts with older files.
+SWITCHOVER = "handover"
 # `service/run.py` has the server look for programs there first.
 SST_PROGRAMS = f"{LIBRARY}/galera-sst"
 # It reads its files, says what is wrong with them, and ends.
@@ -103,7 +104,10 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
-    programs = package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ())))
+    programs = (
+        *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
+        File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program(__package__, "switchover")),
+    )
     tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))
     return (_arbitrator if is_arbitrator(context) else _server)(context, tools, digest(programs))
 
@@ -287,7 +291,7 @@ def handover(context: Context, to_host: str) -> Task:
     """Make another member the writer ("": any that has all changes)."""
     return Task(
         context.member,
-        tool("handover", *((to_host,) if to_host else ())),
+        tool(SWITCHOVER, *((to_host,) if to_host else ())),
         what=f"switchover: {context.member.name} gives the writes to {to_host or 'another member'}",
         why="every member has all changes, so routers only lead clients to another one",
         interrupts="sessions end after what they are at, 2.5 s later at the most, and are opened anew",

@@ -91,7 +91,7 @@ def upkeep(facts: Facts) -> None:
 
 def hand_over(facts: Facts, history: str, *, anew: bool = False) -> dict[str, Data]:
     """Give every place the log that it lacks; return what each has. ``anew``: whatever it had the last time."""
-    local = ask("log", "files")
+    local = ask("binlog_files", "files")
     known: dict[str, Data] = {} if anew else noted().get("places", {})
     oldest, newest = (local[0]["after"], local[-1]["upto"]) if local else (0, 0)
     if any(is_stale(known.get(place, {}), history, newest) for place in facts.places):
@@ -174,7 +174,7 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
         for place in facts.places:
             if only_due and not is_due(begun, facts.schedule, known[place]):
                 continue
-            after = ask("log", "files")[-1]["upto"]
+            after = ask("binlog_files", "files")[-1]["upto"]
             words = (f"history={history}", f"after={after}")
             try:
                 keep(facts, place, "full", "all.mbstream", words, "bash", "-c", COPY)

@@ -3,10 +3,10 @@
 
 prove             restore a backup beside the database, read all of it, and remove it; not where writes are taken
 prove-now         the same, with the limits of the weekly unit; says what came of it
-open GOAL         a copy that runs for people to look into, for a week at most
-give GOAL NAME…   a table (database and name) or a whole database comes back into the running server
+open TARGET         a copy that runs for people to look into, for a week at most
+give TARGET NAME…   a table (database and name) or a whole database comes back into the running server
 
-GOAL is JSON, as `kept.Goal`.
+TARGET is JSON, as `kept.RecoveryTarget`.
 """
 
 import json
@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any
 
 from .archive import hand_over, note, noted
+from .binlog_files import LOADING
 from .facts import COPIES, DATA, Facts, facts_for_root
-from .kept import Goal, Kept, NoBackupError, base_of, covered, lacks_log, log_from
-from .log import LOADING
+from .kept import Kept, NoBackupError, RecoveryTarget, base_of, covered, lacks_log, log_from
 from .peers import state_of
 from .roles import WRITER
 from .session import quoted
@@ -68,7 +68,7 @@ Data = dict[str, Any]
 # Restore
 
 
-def restore(facts: Facts, folder: Path, goal: Goal, kept: tuple[Kept, ...]) -> int:
+def restore(facts: Facts, folder: Path, goal: RecoveryTarget, kept: tuple[Kept, ...]) -> int:
     """Have a copy of a moment run in a folder; return the number of its last transaction.
 
     Raises Failed, NoBackupError.
@@ -87,7 +87,7 @@ def restore(facts: Facts, folder: Path, goal: Goal, kept: tuple[Kept, ...]) -> i
         file = folder / each.name
         bring(facts, each, "dd", f"of={file}", "status=none")
         words = {"history": goal.history, "at": goal.at, "before": goal.before}
-        found = ask("log", "replay", str(file), str(folder), str(number), json.dumps(words))
+        found = ask("binlog_files", "replay", str(file), str(folder), str(number), json.dumps(words))
         as_server("rm", "--", str(file))
         number = int(found["number"])
         if found["reached"]:
@@ -158,7 +158,7 @@ def sql(socket: Path, text: str) -> str:
 
 
 @contextmanager
-def temporary(facts: Facts, name: str, goal: Goal, kept: tuple[Kept, ...]) -> Iterator[tuple[Path, int]]:
+def temporary(facts: Facts, name: str, goal: RecoveryTarget, kept: tuple[Kept, ...]) -> Iterator[tuple[Path, int]]:
     """Have a copy run while the block does; yields its folder and its last transaction. Raises Failed."""
     folder = COPIES / name
     remove(folder)
@@ -201,10 +201,10 @@ def prove(facts: Facts) -> bool:
 
 def proven(facts: Facts, place: str, history: str) -> str:
     """Restore what a place has, and read everything; say what was there. Raises Failed."""
-    promised = ask("log", "files")[-1]["upto"]
+    promised = ask("binlog_files", "files")[-1]["upto"]
     hand_over(facts, history, anew=True)
     kept = tuple(each for each in everything(facts)[0] if each.place == place)
-    with temporary(facts, "proof", Goal(history), kept) as (folder, number):
+    with temporary(facts, "proof", RecoveryTarget(history), kept) as (folder, number):
         if number < promised:
             raise Failed(f"the backup ends at transaction {number}, and {promised} were committed")
         tables = read_all(folder)
@@ -246,7 +246,7 @@ def prove_now() -> bool:
 # For people
 
 
-def open_copy(facts: Facts, goal: Goal) -> None:
+def open_copy(facts: Facts, goal: RecoveryTarget) -> None:
     """Restore a copy and let it run, in a unit that takes it away when it ends. Raises Failed."""
     subprocess.run(("systemctl", "stop", COPY_UNIT), stderr=subprocess.DEVNULL)
     folder = COPIES / "open"
@@ -263,7 +263,7 @@ def open_copy(facts: Facts, goal: Goal) -> None:
     print("the copy runs")
 
 
-def give_back(facts: Facts, goal: Goal, database: str, table: str) -> None:
+def give_back(facts: Facts, goal: RecoveryTarget, database: str, table: str) -> None:
     """Bring a table, or a whole database, back into the running server; nothing is overwritten. Raises Failed."""
     with temporary(facts, "part", goal, everything(facts)[0]) as (folder, _):
         names = databases_with(folder, database, table)
@@ -351,10 +351,10 @@ def main(facts: Facts, verb: str, *words: str) -> None:
     elif verb == "prove-now":
         sys.exit(not prove_now())
     elif verb == "open":
-        open_copy(facts, Goal(**json.loads(words[0])))
+        open_copy(facts, RecoveryTarget(**json.loads(words[0])))
     else:
         goal, database, table = words
-        give_back(facts, Goal(**json.loads(goal)), database, table)
+        give_back(facts, RecoveryTarget(**json.loads(goal)), database, table)
 
 
 if __name__ == "__main__":

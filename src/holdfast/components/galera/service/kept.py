@@ -39,7 +39,7 @@ class Kept:
 
 
 @dataclass(frozen=True, slots=True)
-class Goal:
+class RecoveryTarget:
     """Where to go: the end of a history, the last transaction before a number, or what began before a time.
 
     ``at``: when that was or is, 0 for the end.
@@ -101,7 +101,7 @@ def last_backup(kept: tuple[Kept, ...], silent: Mapping[str, str]) -> Kept | Non
     return None
 
 
-def base_of(kept: Iterable[Kept], goal: Goal) -> Kept:
+def base_of(kept: Iterable[Kept], goal: RecoveryTarget) -> Kept:
     """Return the backup from which a goal is reached soonest. Raises NoBackupError."""
     found = [each for each in kept if each.full and each.history == goal.history]
     able = [each for each in found if not goal.at or each.ended <= goal.at]
@@ -130,7 +130,7 @@ def covered(kept: Iterable[Kept], full: Kept) -> float:
     return max([full.ended, *(each.begun for each in log[-1:])])
 
 
-def lacks_log(kept: tuple[Kept, ...], base: Kept, goal: Goal, number: int) -> bool:
+def lacks_log(kept: tuple[Kept, ...], base: Kept, goal: RecoveryTarget, number: int) -> bool:
     """Tell whether a goal may include transactions after ``number``, where the log of a backup ends."""
     if goal.before:
         return number + 1 < goal.before

@@ -6,8 +6,8 @@ hold NOTE     this member stops, and waits with all others for the one that has 
 finish NOTE   that one puts them in place, and starts the cluster with them; the others get a copy
 undo NOTE     a restore that has not ended is given up: the cluster starts with what it had
 
-NOTE is JSON (`moment.py`). That of the member which gets the data stands in a file there, and tells how far it is;
-the others ask for it before they start. So it does not matter who loses power or comes back in the middle of it.
+NOTE is JSON (`recovery_target.py`). The member that restores keeps it in a file with its phase, and the others
+ask for it before they start. So it does not matter who loses power or comes back in the middle.
 """
 
 import json
@@ -23,7 +23,7 @@ from .archive import hand_over
 from .copies import remove, restore, stop
 from .decision import RESTORES, RUNS
 from .facts import COPIES, DATA, ENDED, HANDED_OVER, RESTORE, Facts, ended_here, facts_for_root, read_json, write_json
-from .kept import Goal, Kept, NoBackupError
+from .kept import Kept, NoBackupError, RecoveryTarget
 from .peers import state_of, states
 from .store import FACTS, TOOL, Failed, as_server, everything, run
 
@@ -56,12 +56,12 @@ def prepare(facts: Facts, note: Note) -> None:
     if state_of(facts, facts.own).get("role"):
         # The moment may lie in the last half minute, whose log is in no backup yet.
         hand_over(facts, note["left"], anew=True)
-    number = get_data(facts, Goal(**note["goal"]), everything(facts)[0])
+    number = get_data(facts, RecoveryTarget(**note["goal"]), everything(facts)[0])
     mark(note, PREPARED)
     print(f"the data are there, up to transaction {number}; the database goes on until all members stop")
 
 
-def get_data(facts: Facts, goal: Goal, kept: tuple[Kept, ...]) -> int:
+def get_data(facts: Facts, goal: RecoveryTarget, kept: tuple[Kept, ...]) -> int:
     """Have the data of a moment lie beside the database; return their last transaction. Raises as `prepare`."""
     if read_json(RESTORE).get("phase") not in (RESTORES, RESTORED):
         # A power cut at the end of the last restore has left them. They would be taken for the present data.

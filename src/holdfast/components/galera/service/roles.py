@@ -15,7 +15,7 @@ DONOR, SYNCED = 2, 4
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class ServerStatus:
     """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody)."""
 
     primary: bool
@@ -33,9 +33,9 @@ class View:
         return self.primary and self.ready and self.state in (DONOR, SYNCED)
 
 
-def view_of(status: Mapping[str, str], members: Sequence[str], writer: str) -> View:
+def server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
     """Return what the status variables of a server mean. ``members``: who is in its cluster."""
-    return View(
+    return ServerStatus(
         primary=status.get("wsrep_cluster_status") == "Primary",
         ready=status.get("wsrep_ready") == "ON",
         state=int(status.get("wsrep_local_state", 0)),
@@ -47,7 +47,7 @@ def view_of(status: Mapping[str, str], members: Sequence[str], writer: str) -> V
     )
 
 
-def role_of(own: str, view: View) -> str:
+def role_of(own: str, view: ServerStatus) -> str:
     """Return the role of a member, "" when clients may not be sent to it."""
     if not view.serves:
         return ""
@@ -59,7 +59,7 @@ def archivist(members: Sequence[str], writer: str) -> str:
     return max(members, key=lambda name: (name != writer, members.index(name)), default="")
 
 
-def should_claim(view: View) -> bool:
+def should_claim(view: ServerStatus) -> bool:
     """Tell whether a member asks to become the writer: that one has left. The first to be heard is the next."""
     return view.serves and view.writer not in view.members
 

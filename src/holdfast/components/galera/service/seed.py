@@ -18,7 +18,7 @@ from holdfast.host import files
 from .copies import moment
 from .decision import READY, RESTORES
 from .facts import EMPTY, RESTORE, SEED, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root, read_json, write_json
-from .kept import Goal, NoBackupError, covered, last_backup
+from .kept import NoBackupError, RecoveryTarget, covered, last_backup
 from .peers import state_of
 from .restore import DONE, FORMER, UNIT, Note, get_data, mark, put_in_place
 from .store import Failed, as_server, everything, run
@@ -60,7 +60,7 @@ def seed(facts: Facts) -> None:
         allow_empty()
         return
     write_json(SEED_NOTE, {"restores": f"the backup of {moment(base.begun)} from {base.place}"})
-    get_data(facts, Goal(base.history), kept)
+    get_data(facts, RecoveryTarget(base.history), kept)
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
     until = f"it has all that was written until {moment(covered(kept, base))}"

@@ -31,9 +31,9 @@ from .facts import (
     read_json,
     write_json,
 )
-from .figures import QUESTION, page
+from .metrics import QUESTION, page
 from .peers import states
-from .roles import WRITER, View, is_left_out, role_of, should_claim, view_of
+from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim
 from .session import Session, SilentError, StatementError, change_writer, quoted
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
@@ -76,7 +76,7 @@ class Member:
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
         self._session = Session()
-        self._view: View | None = None
+        self._view: ServerStatus | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
         self._figures: list[str] = []
         self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
@@ -107,7 +107,7 @@ class Member:
             self._served_s = time.monotonic()
             self._rejoin()
 
-    def _ask(self) -> View:
+    def _ask(self) -> ServerStatus:
         status = json.loads(self._session.ask(_STATUS)[0])
         writer, members = "", []
         if status.get("wsrep_cluster_status") == "Primary" and status.get("wsrep_ready") == "ON":
@@ -119,7 +119,7 @@ class Member:
                     raise
                 for statement in _TABLE:
                     self._session.ask(statement, timeout_s=10.0)
-        return view_of(status, members, writer)
+        return server_status(status, members, writer)
 
     def _claim(self, former: str) -> None:
         """Become the writer, unless another member was first: its change is the one that all of them make."""
@@ -151,7 +151,7 @@ class Member:
             elif is_stranded(phases, now_s - max(self._donor_seen_s, starting["begun_s"])):
                 kill_server(pid, "waits for a state transfer, and no donor is left")
 
-    def _remember(self, view: View) -> None:
+    def _remember(self, view: ServerStatus) -> None:
         """Write down who is in the cluster: who is forced to go on without them can be told what that costs."""
         if self._writing.is_alive():
             return
@@ -191,7 +191,7 @@ class Member:
         restore = {"restore": found} if (found := read_json(RESTORE)) else {}
         return restore | {"handed_over": read_json(HANDED_OVER).get("since", "")} | self._phase(starting, view)
 
-    def _phase(self, starting: dict[str, Any], view: View | None) -> dict[str, Any]:
+    def _phase(self, starting: dict[str, Any], view: ServerStatus | None) -> dict[str, Any]:
         if starting.get("phase") in (READY, RESTORES):
             return {"role": "", **starting}
         if view is None or time.monotonic() - self._seen_s > FRESH_S:

@@ -1,10 +1,10 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The binary log on this host, and how it is replayed.
 
-galera-tool log FACTS files                     its files, as JSON
-galera-tool log FACTS drop                      what was dropped or emptied last, as JSON
-galera-tool log FACTS replay FILE FOLDER NUMBER GOAL
-                     what a file has after a transaction, into the copy that runs in a folder; GOAL as in `kept.Goal`
+galera-tool binlog_files FACTS files                     its files, as JSON
+galera-tool binlog_files FACTS drop                      what was dropped or emptied last, as JSON
+galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
+                     replay a binlog after transaction NUMBER into the copy in FOLDER, up to a `RecoveryTarget`
 """
 
 import json
@@ -16,7 +16,7 @@ from typing import Any
 
 from .binlog import Transaction, read_head, transactions
 from .facts import DATA, Facts, read_facts
-from .kept import Goal
+from .kept import RecoveryTarget
 
 INDEX = DATA / "binlog.index"
 # How a file begins is told in its first events.
@@ -72,7 +72,7 @@ def is_loss(drops: str) -> bool:
     return bool(drops) and not any(name in drops for name in OWN)
 
 
-def replay(file: Path, folder: Path, number: int, goal: Goal, domain: int) -> dict[str, Any]:
+def replay(file: Path, folder: Path, number: int, goal: RecoveryTarget, domain: int) -> dict[str, Any]:
     """Give a copy what a file has after a transaction, up to a goal. Return the last one, and whether that is all.
 
     Raises CalledProcessError.
@@ -91,7 +91,7 @@ def replay(file: Path, folder: Path, number: int, goal: Goal, domain: int) -> di
     return last | {"reached": len(wanted) < len(new)}
 
 
-def up_to(found: list[Transaction], goal: Goal) -> Iterator[Transaction]:
+def up_to(found: list[Transaction], goal: RecoveryTarget) -> Iterator[Transaction]:
     """Yield the transactions before the first one that does not belong to a goal."""
     for each in found:
         if not goal.wants(each.number, each.at):
@@ -108,7 +108,11 @@ def main(facts: Facts, act: str, *words: str) -> None:
         print(json.dumps(last_drop(facts.domain)))
     else:
         file, folder, number, goal = words
-        print(json.dumps(replay(Path(file), Path(folder), int(number), Goal(**json.loads(goal)), facts.domain)))
+        print(
+            json.dumps(
+                replay(Path(file), Path(folder), int(number), RecoveryTarget(**json.loads(goal)), facts.domain)
+            )
+        )
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Which moment a restore goes back to: galera-tool moment FACTS latest|undo|before-drop|TIME (ISO 8601)
+"""Which moment a restore goes back to: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
 Prints notes as JSON: first that of a restore that was begun with the same words, then that of a new one.
 """
@@ -53,7 +53,7 @@ def note(facts: Facts, wanted: str, last: Note, history: str) -> Note:
             raise Failed("nothing was restored here yet, so there is nothing to undo")
         return found | {"at": float(last["until"]), "goal": {"history": last["left"]}}
     if wanted == "before-drop":
-        drop = ask("log", "drop")
+        drop = ask("binlog_files", "drop")
         if not drop:
             raise Failed("the log that is still here has no dropped table or database: give the moment with --to")
         goal = {"history": history, "at": drop["at"], "before": drop["before"]}
