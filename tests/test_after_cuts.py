@@ -17,8 +17,8 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, copies, run
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import host
-from holdfast.components.postgres.service import copy, start
-from holdfast.components.postgres.service.upkeep import why_beyond_repair
+from holdfast.components.postgres.service import restored_copy, start
+from holdfast.components.postgres.service.maintenance import why_beyond_repair
 from holdfast.host import files
 from holdfast.model.member import Member
 from holdfast.model.templates import render
@@ -87,7 +87,7 @@ def test_the_number_of_a_dead_copy_is_not_taken_for_its_server(tmp_path: Path) -
 
 def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
     (tmp_path / "postmaster.pid").write_text(f"{os.getpid()}\n")
-    copy.stop(tmp_path)
+    restored_copy.stop(tmp_path)
     assert not names_in(tmp_path)
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service import moment, restore, roles, start
+from holdfast.components.postgres.service import recovery_target, restore, roles, start
+from holdfast.components.postgres.service.configtest import parameters, quoted
 from holdfast.components.postgres.service.facts import read_facts
-from holdfast.components.postgres.service.trial import parameters, quoted
 from holdfast.host.dcs import DcsError
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -105,22 +105,22 @@ ENDED = BEGUN | {"leads": "b", "until": "2026-12-18T12:00:00+00:00"}
 
 
 def test_what_was_begun_comes_before_anything_new() -> None:
-    assert moment.choices(facts(), "latest", BEGUN, []) == [BEGUN]
-    assert moment.choices(facts(), "undo", BEGUN, []) == [BEGUN | {"given_up": True}]
+    assert recovery_target.choices(facts(), "latest", BEGUN, []) == [BEGUN]
+    assert recovery_target.choices(facts(), "undo", BEGUN, []) == [BEGUN | {"given_up": True}]
 
 
 def test_another_moment_still_knows_who_led_before_the_first_try() -> None:
-    (other,) = moment.choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
+    (other,) = recovery_target.choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
     assert {key: other[key] for key in ("host", "former", "before")} == {"host": "b", "former": "a", "before": 4}
     assert other["to"] == ["time", "2026-12-18 11:00:00.000000+00"]
 
 
 def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
-    first, second = moment.choices(facts(), "latest", {}, [ENDED])
+    first, second = recovery_target.choices(facts(), "latest", {}, [ENDED])
     assert first == ENDED
     assert "host" not in second
     with pytest.raises(SystemExit, match="nothing to undo"):
-        moment.choices(facts(), "undo", {}, [])
+        recovery_target.choices(facts(), "undo", {}, [])
 
 
 def test_a_restore_is_accepted_once() -> None:

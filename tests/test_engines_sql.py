@@ -13,8 +13,8 @@ from holdfast.components import haproxy, postgres
 from holdfast.components.etcd.readings import read_etcd
 from holdfast.components.haproxy.build import _quoted
 from holdfast.components.haproxy.readings import read_haproxy
+from holdfast.components.postgres.defaults import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.components.postgres.settings import LOOP_WAIT_S, RETRY_TIMEOUT_S, TTL_S, dynamic
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design.design import make_design
 from holdfast.model.component import Context

@@ -3,8 +3,8 @@
 import pytest
 
 from holdfast.components import postgres
-from holdfast.components.postgres.parameters import amount, catalogue, fault_of, needs_restart
-from holdfast.components.postgres.settings import _PARAMETERS, dynamic
+from holdfast.components.postgres.defaults import _PARAMETERS, dynamic
+from holdfast.components.postgres.parameter_checks import amount, catalogue, fault_of, needs_restart
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse

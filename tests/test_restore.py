@@ -12,10 +12,9 @@ import pytest
 from holdfast.cli.common import moment_of
 from holdfast.cli.restore import entered, refuse_unreachable
 from holdfast.components.postgres.operations import read_moments
-from holdfast.components.postgres.service import dcs, drops
-from holdfast.components.postgres.service import moment as moments
-from holdfast.components.postgres.service.drops import last_drop, spans
-from holdfast.components.postgres.service.giving import meant
+from holdfast.components.postgres.service import dcs, dropped_tables, recovery_target
+from holdfast.components.postgres.service.dropped_tables import last_drop, spans
+from holdfast.components.postgres.service.partial_restore import meant
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.backup import Backup, Backups
@@ -116,7 +115,7 @@ def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.M
     def answer(argv: tuple[str, ...]) -> Iterator[str]:
         yield from [commit] if "--rmgr=Transaction" in argv else [*records, commit]
 
-    monkeypatch.setattr(drops, "lines_of", answer)
+    monkeypatch.setattr(dropped_tables, "lines_of", answer)
     drop = last_drop(folder, "pg_waldump", lambda _, tables: ["products"] if "16394" in tables else [])
     if drop:
         assert (drop.at, drop.before) == ("2026-12-18 14:03:00.25", "0/00BE9FC0")
@@ -179,7 +178,7 @@ def test_nobody_starts_before_the_restored_member_leads(
 
 
 def note_of(wanted: str, past: list[dict[str, Any]]) -> dict[str, Any]:
-    return moments.note(facts(), wanted, past)
+    return recovery_target.note(facts(), wanted, past)
 
 
 PAST = [{"until": "2026-12-18T12:00:00+00:00", "before": 3}, {"until": "2026-12-18T14:00:00+00:00", "before": 6}]

@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.components.base.service import reserve
 from holdfast.components.pki.service import renew
-from holdfast.components.postgres.service import copy as copies
+from holdfast.components.postgres.service import restored_copy
 from holdfast.components.prometheus.service import members
 from holdfast.components.restic.service import restoring
 from holdfast.components.restic.service.places import Failed
@@ -78,7 +78,7 @@ def test_a_certificate_is_given_away_by_no_name(own: Path, monkeypatch: pytest.M
 @AS_ROOT
 def test_a_copy_of_a_database_is_never_run_as_root(own: Path) -> None:
     with pytest.raises(SystemExit, match="belongs to root"):
-        copies.become(own.parent / "etc")
+        restored_copy.become(own.parent / "etc")
 
 
 @AS_ROOT

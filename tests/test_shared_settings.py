@@ -54,7 +54,7 @@ class Patroni:
 @pytest.fixture
 def settings(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setattr(time, "sleep", lambda _: None)
-    found = script("postgres", "settings")
+    found = script("postgres", "dynamic_config")
     found["restart"].__globals__["last_words"] = lambda *_: 'could not access file "pg_cron"'
     return found | {name: partial(found[name], facts()) for name in ("configure", "restart")}
 

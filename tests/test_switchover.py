@@ -242,10 +242,10 @@ def test_a_dcs_without_a_leader_is_waited_for_by_who_configures(
     slept: list[float] = []
     monkeypatch.setattr(time, "sleep", slept.append)
     api = Dcs(502, 503)
-    script("postgres", "settings")["configure"](facts(), api, *files)
+    script("postgres", "dynamic_config")["configure"](facts(), api, *files)
     wanted = {"ttl": 20, "postgresql": {"parameters": {"jit": "on", "port": "1"}}}
     kept = {"pause": True, "former": {"ttl": 30}}
     assert api.config == wanted | kept, "an operator's pause stays, and what the members ran with is remembered"
     assert slept == [0.25, 0.25, 3]
     with pytest.raises(urllib.error.HTTPError, match="400"):
-        script("postgres", "settings")["configure"](facts(), Dcs(400), *files)
+        script("postgres", "dynamic_config")["configure"](facts(), Dcs(400), *files)

@@ -5,6 +5,7 @@ from base64 import b64encode
 from typing import Any
 
 from holdfast.components.postgres.certificates import certificates
+from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic
 from holdfast.components.postgres.names import (
     ACCOUNT,
     CONFIGURATION,
@@ -18,7 +19,6 @@ from holdfast.components.postgres.names import (
     stand_in,
 )
 from holdfast.components.postgres.offers import offers
-from holdfast.components.postgres.settings import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic
 from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
 from holdfast.components.postgres.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Peer
@@ -32,8 +32,12 @@ from holdfast.model.terms import ArchiveTerms, DcsTerms
 
 # What all databases of a host share: programs, and what these have in common.
 PACKAGE = "postgres_tool"
-PROGRAMS = ("bootstrap", "copy", "moment", "restore", "roles", "settings", "start", "switchover", "trial", "upkeep")
-MODULES = ("__init__", "api", "dcs", "drops", "facts", "giving", "recovery", "sessions", *PROGRAMS)
+PROGRAMS = (
+    *("bootstrap", "start", "configtest", "dynamic_config", "roles", "maintenance", "switchover"),
+    *("recovery_target", "restore", "restored_copy"),
+)
+LIBRARIES = ("dcs", "dropped_tables", "facts", "partial_restore", "patroni_api", "recovery", "sessions")
+MODULES = ("__init__", *LIBRARIES, *PROGRAMS)
 SCRIPTS = ("check", "login", "rewind", "promoted")
 
 
@@ -121,7 +125,7 @@ def _scripts(context: Context) -> tuple[Part, ...]:
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         launcher("postgres-tool", f"{PACKAGE}."),
         # Whoever keeps backups tries them by it.
-        *((launcher("postgres-copy", f"{PACKAGE}.copy "),) if _archive(context) else ()),
+        *((launcher("postgres-copy", f"{PACKAGE}.restored_copy "),) if _archive(context) else ()),
         File(names.facts, _json(_facts(context))),
         *(
             _file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
@@ -312,7 +316,7 @@ def _roles(names: Names, owners: tuple[str, ...], rotation: Phase) -> str:
 
 def _steps(context: Context) -> tuple[Part, ...]:
     names, url = own_names(context), api_url(context)
-    check, settings, roles = names.script("check"), names.program("settings"), names.program("roles")
+    check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
     # Steps of one host have different names.
     own = "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
     return (

@@ -32,11 +32,11 @@ def handover(context: Context, to_host: str) -> Task:
 
 def search(context: Context, wanted: str) -> Search:
     """Find a moment: an ISO time, or one of the words of `model.restore`."""
-    return Search((*own_names(context).program("moment"), wanted), read_moments)
+    return Search((*own_names(context).program("recovery_target"), wanted), read_moments)
 
 
 def read_moments(output: Output) -> tuple[Moment, ...]:
-    """Read what `service/moment.py` found. Raises NoMomentError."""
+    """Read what `service/recovery_target.py` found. Raises NoMomentError."""
     if output.exit_code:
         raise NoMomentError(output.stderr.strip() or "no moment was found; does holdfast plan show changes?")
     return tuple(_moment(note) for note in json.loads(output.stdout))

@@ -7,7 +7,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from holdfast.components.postgres.parameters import amount, fault_of, text_of
+from holdfast.components.postgres.parameter_checks import amount, fault_of, text_of
 from holdfast.model.component import Context
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong

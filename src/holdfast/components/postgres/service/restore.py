@@ -23,9 +23,9 @@ from holdfast.host import files
 from holdfast.host.dcs import DcsError
 
 from . import roles
-from .api import Api, LateError, wait_until
 from .dcs import LEADER, RESTORE, RESTORES, Dcs, Note, dcs_of
 from .facts import AS_POSTGRES, Facts, read_facts
+from .patroni_api import Api, LateError, wait_until
 from .recovery import Failed, Recovery, as_postgres
 
 # Where the server is reached while it is restored, and by nobody else.

@@ -22,13 +22,13 @@ from holdfast.host.dcs import DcsError
 from holdfast.model import sites
 from holdfast.model.sites import Report, View
 
-from . import far_archive, standby
-from .api import Api, LateError, wait_until
+from . import remote_archive, standby
 from .dcs import LEADER, dcs_of
+from .dynamic_config import STANDBY, Config, read, without
 from .facts import Facts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat, start_of
+from .patroni_api import Api, LateError, wait_until
 from .sessions import Failed, run, sql
-from .settings import STANDBY, Config, read, without
 from .switchover import LOOK_S, NOTHING, PID_LINE, STOP_S, noted, process
 
 CONFIG = "config"
@@ -209,7 +209,7 @@ def keep(member: Member) -> None:
             if hurry or now >= due:
                 due = now + REST_S - STEP_S / 2
                 if attend(member, view, now - since) and member.fetch and not offered:
-                    far_archive.offer(member.facts, member.fetch)
+                    remote_archive.offer(member.facts, member.fetch)
                     offered = True
                 said = ""
         except TROUBLE as error:
@@ -236,7 +236,7 @@ def clone(member: Member) -> None:
     while (view := look()).term.site != member.site:
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, dcs_of(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
-            session, environment = far_archive.login(facts, member.far[writer], "replicator")
+            session, environment = remote_archive.login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
             os.execve(argv[0], argv, environment)  # noqa: S606
         time.sleep(REST_S)
@@ -253,7 +253,7 @@ def fetch(member: Member, name: str, path: Path) -> bool:
     writer = standby.writer(view.term, far)
     if not writer or not SEGMENT.fullmatch(name) or start_of(name, member.facts) >= far[writer].details["oldest"]:
         return False
-    far_archive.fetch(member.facts, member.far[writer], name, path)
+    remote_archive.fetch(member.facts, member.far[writer], name, path)
     return True
 
 

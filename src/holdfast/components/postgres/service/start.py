@@ -94,7 +94,7 @@ def forget_half_a_bootstrap(facts: Facts, dcs: Dcs) -> None:
 
 
 def disable_half_a_rewind(data: Path) -> None:
-    """Take the control file from data whose rewind was cut off; `upkeep.py` replaces them once another member leads.
+    """Take the control file from data whose rewind was cut off; `maintenance.py` replaces them once another member leads.
 
     pg_rewind flushes that file before all others, and a second rewind does not mend the first.
     """

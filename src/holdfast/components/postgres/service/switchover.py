@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from .api import Api, LateError, leader_of, wait_until
 from .facts import AS_POSTGRES, Facts, read_facts
+from .patroni_api import Api, LateError, leader_of, wait_until
 
 # Of postmaster.pid.
 PID_LINE, PORT_LINE = 0, 3

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .drops import LOADING
+from .dropped_tables import LOADING
 from .sessions import Failed, databases, environment_of, login, owner_of, program, run, sql, way
 
 # What comes back while something of its name is there is put beside it: into this schema, or a database named so.

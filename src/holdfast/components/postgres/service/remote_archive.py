@@ -8,9 +8,9 @@ needs a key to the backups of the other one, with which it could delete them.
 import base64
 from pathlib import Path
 
+from .dynamic_config import read
 from .facts import Facts
 from .sessions import Failed, run, sql
-from .settings import read
 
 # Relative to the data directory. One caller at a time uses it.
 FETCHED = "pg_wal/for_other_site"

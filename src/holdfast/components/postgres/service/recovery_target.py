@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Which moment a restore goes back to: postgres-tool moment FACTS latest|undo|before-drop|TIME (ISO 8601)
+"""Which moment a restore goes back to: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
 Prints notes as JSON: first that of a restore that was begun with the same words, then that of a new one. A note has
 what the archive's program is told (`to`), the moment (`at`) and what happened then.
@@ -16,7 +16,7 @@ from typing import Any
 from holdfast.host.dcs import DcsError
 
 from .dcs import RESTORES, dcs_of
-from .drops import last_drop
+from .dropped_tables import last_drop
 from .facts import AS_POSTGRES, Facts, read_facts
 
 Note = dict[str, Any]

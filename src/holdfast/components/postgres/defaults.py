@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.components.postgres.parameters import needs_restart, text_of
+from holdfast.components.postgres.parameter_checks import needs_restart, text_of
 from holdfast.components.postgres.spec import FOLLOWING_HOSTS, PostgresOptions
 from holdfast.model.parts import literal
 from holdfast.model.spec import Durability

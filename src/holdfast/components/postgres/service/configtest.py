@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Start a throw-away server with the parameters of FILES, open a session, stop it: postgres-tool trial FACTS FILE…
+"""Start a throw-away server with the parameters of FILES, open a session, stop it: postgres-tool configtest FACTS FILE…
 
 What it says is the reason why no member could start with them. It has a folder and a socket of its own, and no port.
 """
@@ -12,8 +12,8 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from .api import reasons
 from .facts import AS_POSTGRES, Facts, read_facts
+from .patroni_api import reasons
 
 INITDB = ("--no-sync", "--no-instructions", "--locale=C.UTF-8")
 # Nothing leaves the folder; huge pages are with the real server, and so is memory where it may not be promised twice.

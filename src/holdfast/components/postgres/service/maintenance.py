@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What a member needs done now and then, by a timer: postgres-tool upkeep FACTS TURN measured|given
+"""What a member needs done now and then, by a timer: postgres-tool maintenance FACTS TURN measured|given
 
 1. How much log an absent replica may keep here follows the room on this disk (``measured``), unless the cluster
    file gives it (``given``).

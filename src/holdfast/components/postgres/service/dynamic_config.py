@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What all members share, kept by Patroni in the dcs: postgres-tool settings FACTS VERB …
+"""What all members share, kept by Patroni in the dcs: postgres-tool dynamic_config FACTS VERB …
 
 configure FILES  the shared configuration is exactly FILES together; a pause set by an operator stays
 restart FILE     no parameter waits for a restart; FILE has those that may
@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from .api import Api, LateError, is_running, is_up, reasons, wait_until
 from .facts import Facts, read_facts
+from .patroni_api import Api, LateError, is_running, is_up, reasons, wait_until
 
 # What the dcs has besides: an operator's pause, and the configuration before this one, which Patroni passes over.
 PAUSE, FORMER = "pause", "former"

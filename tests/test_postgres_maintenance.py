@@ -4,7 +4,13 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service.upkeep import MIB, follows, slot_limit_mb, why_beyond_repair, why_not_now
+from holdfast.components.postgres.service.maintenance import (
+    MIB,
+    follows,
+    slot_limit_mb,
+    why_beyond_repair,
+    why_not_now,
+)
 
 GIB = 1024 * MIB
 # Of a lab: the replica was off until its slot and the log it needed were gone.

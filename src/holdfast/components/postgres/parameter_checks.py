@@ -1,6 +1,6 @@
 """PostgreSQL's parameters: which there are, what each takes, and which only a restart brings into force.
 
-``settings.txt`` is PostgreSQL 17's own catalogue, made by ``scripts/postgres-settings``.
+``parameter_catalogue.txt`` is PostgreSQL 17's own catalogue, made by ``scripts/postgres-parameters``.
 """
 
 import math
@@ -53,7 +53,7 @@ class Parameter:
 @cache
 def catalogue() -> Mapping[str, Parameter]:
     """Return every parameter of PostgreSQL itself by its name in small letters."""
-    found = (_entry(*line.split(" ", 3)) for line in table(__package__, "settings"))
+    found = (_entry(*line.split(" ", 3)) for line in table(__package__, "parameter_catalogue"))
     return {each.name.lower(): each for each in found}
 
 

@@ -19,7 +19,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from .giving import give
+from .partial_restore import give
 from .sessions import Failed, owner_of, run, sql, way
 from .start import forget_dead_postmaster
 
