@@ -12,10 +12,10 @@ from holdfast.components.prometheus.service.members import figures
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
+from holdfast.host.probing import probe_of
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
-from holdfast.model.probing import probe_of
 from holdfast.model.programs import _as_data
 from holdfast.model.watch import Output, Reading, State, reading_of
 from test_contract import SAMPLES, home, probes

@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.galera.service import standby
 from holdfast.components.galera.service.binlog_files import since
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, Step
-from holdfast.model.sites import Report, Term
+from holdfast.model.site_state import Report, Term
 
 
 @dataclass(frozen=True)

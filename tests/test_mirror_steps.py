@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.components.rsync.service.steps import State, Step, next_step
-from holdfast.model.sites import Term
+from holdfast.model.site_state import Term
 
 FOLLOWING = State(1, is_open=False, follows=True)
 

@@ -14,7 +14,7 @@ from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.transition import keeps_sites
 from holdfast.model.member import Member
-from holdfast.model.sites import Message, Report, Term, View
+from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.spec import Spec
 from holdfast.model.task import Task
 from holdfast.model.watch import Output, Reading, State
@@ -93,7 +93,9 @@ def seen(term: Term, writer: str, hosts: str = "abcz", lag_s: float = 1.0, count
     reports = {
         each: Report(term.number, each == writer, False, each != writer, [], 100 - lag_s, {}, count) for each in hosts
     }
-    view = View(100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()})
+    view = SiteView(
+        100.0, term, True, {name: Message(term, True, {"database": each}) for name, each in reports.items()}
+    )
     answer = Output(0, f"100.0\n{json.dumps(asdict(view))}")
     asked = (Member("sitekeeper", host) for host in hosts)
     return {each: design().components["sitekeeper"].probes(design().contexts[each])[0].read(answer) for each in asked}

@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.components.postgres.service import standby
 from holdfast.components.sitekeeper.service import gate
-from holdfast.model.sites import Message, Report, Term
+from holdfast.model.site_state import Message, Report, Term
 
 pytestmark = pytest.mark.slow
 

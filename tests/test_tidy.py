@@ -14,8 +14,8 @@ import house
 
 # `python -m holdfast` stands right of everything: it only calls the command line.
 ORDER = (
-    "host",
     "model",
+    "host",
     "components",
     "design",
     "wire",
@@ -36,8 +36,10 @@ FORBIDDEN = {("drills", "lab")}
 
 PURE = ("model", "components", "design")
 IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", "threading", "aiohttp", "asyncssh"}
+# What turns JSON into values; the rest of `host/` is for programs.
+PARSES = {"holdfast.host.records"}
 # The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
-READERS = {"src/holdfast/design/load.py", "src/holdfast/model/probing.py"}
+READERS = {"src/holdfast/design/load.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 # Its own parts that decide are pure all the same.
 DECIDING = {
@@ -224,6 +226,7 @@ def test_pure_parts_touch_nothing_outside() -> None:
             if house.layer(each.source) in PURE and house.name(path) not in READERS
             if not is_program(path) or house.name(path) in DECIDING
             if each.target.split(".")[0] in IMPURE or house.layer(each.target) == "host"
+            if each.target not in PARSES
         ),
         "the same spec must give the same design anywhere: pure parts ask no clock, no disk, no network, no dice",
     )

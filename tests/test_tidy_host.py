@@ -6,6 +6,8 @@ import sys
 from pathlib import Path
 
 import house
+from holdfast.model.programs import with_imports
+from holdfast.model.templates import submodules
 from test_tidy import core_files, must_be_empty, texts_of
 
 # Who renames by itself, each with its reason.
@@ -25,13 +27,14 @@ MOVES_UNFLUSHED = {
 }
 
 
-def test_the_ground_floor_needs_the_standard_library_only() -> None:
+def test_the_library_and_what_it_takes_of_the_model_need_the_standard_library_only() -> None:
+    shipped = {each for name in submodules("holdfast.host") for each in with_imports(name)}
     must_be_empty(
         (
             f"{each.source}:{each.line} imports {each.target}"
-            for path in house.python("src/holdfast/host")
-            for each in house.imports(path)
-            if each.target.split(".")[0] not in sys.stdlib_module_names and house.layer(each.target) != "host"
+            for name in shipped
+            for each in house.imports(house.modules()[name])
+            if each.target.split(".")[0] not in sys.stdlib_module_names and each.target not in shipped
         ),
         "it runs on servers that have nothing but Python",
     )

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from holdfast.drills.history import Kind, of_kind
-from holdfast.model.sites import IN_CHARGE
+from holdfast.model.site_state import IN_CHARGE
 from lab.cluster import LabCluster, own_cluster
 from lab.customers import Customers
 from lab.edges import seconds_until

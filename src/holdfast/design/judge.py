@@ -6,7 +6,7 @@ from typing import Any
 
 from holdfast.design.design import Design
 from holdfast.model.member import Member
-from holdfast.model.sites import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
+from holdfast.model.site_state import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
 from holdfast.model.watch import Reading, State
 
 HEALTHY = "healthy"

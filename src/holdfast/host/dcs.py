@@ -1,46 +1,22 @@
 """The client of the dcs.
 
 The dcs is spoken to through its JSON gateway. How long an answer may take, and how often members are asked, is each
-program's own affair: a lease that runs out has no patience, a restore has.
+program's own affair: a lease that runs out cannot wait, a restore can.
 """
 
 import http.client
-import json
 import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from holdfast.host.peers import TROUBLE, ask, connect
+
 Data = dict[str, Any]
-# What a member says that is not there, or not well.
-TROUBLE = (OSError, http.client.HTTPException, ValueError)
 
 
 class DcsError(Exception):
     """No member of the dcs gave an answer; the message says why."""
-
-
-def credentials(folder: str) -> ssl.SSLContext:
-    """Return the context of a client, by the certificates in a folder. Raises OSError."""
-    context = ssl.create_default_context(cafile=f"{folder}/ca.crt")
-    context.load_cert_chain(f"{folder}/host.crt", f"{folder}/host.key")
-    return context
-
-
-def connect(endpoint: str, context: ssl.SSLContext, timeout_s: float) -> http.client.HTTPSConnection:
-    """Return a connection to host:port (``https://`` may stand before it) that is not open yet."""
-    return http.client.HTTPSConnection(endpoint.removeprefix("https://"), timeout=timeout_s, context=context)
-
-
-def ask(connection: http.client.HTTPConnection, method: str, path: str, body: Data | None = None) -> Any:
-    """Return the JSON that is answered. Raises what `TROUBLE` holds."""
-    text = None if body is None else json.dumps(body)
-    connection.request(method, path, text, {"Content-Type": "application/json"})
-    answer = connection.getresponse()
-    data = answer.read()
-    if answer.status >= http.client.BAD_REQUEST:
-        raise ValueError(f"{path}: status {answer.status}: {data[:200].decode(errors='replace')}")
-    return json.loads(data)
 
 
 def ask_once(endpoint: str, path: str, body: Data, context: ssl.SSLContext, timeout_s: float) -> Any:

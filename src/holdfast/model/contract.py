@@ -18,7 +18,7 @@ from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, Prepared, Search
-from holdfast.model.sites import Term
+from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
 from holdfast.model.watch import Probe, Reading, Watch

@@ -47,35 +47,49 @@ def launcher(name: str, start: str) -> File:
 
 
 def host_library() -> tuple[Part, ...]:
-    """Return `host/` for the programs of all members of a host.
+    """Return `host/`, and the few modules of `model/` that it imports, for the programs of all members of a host.
 
     It is early: a timer may start a program in the moment after that was written.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host")
-    return (*map(Directory, folders), *(replace(shared(name), early=True) for name in submodules("holdfast.host")))
+    return (*map(Directory, folders), *(replace(_shipped(name), early=True) for name in _library()))
+
+
+@cache
+def _library() -> list[str]:
+    return sorted({each for name in submodules("holdfast.host") for each in with_imports(name)})
+
+
+def shared(*names: str) -> tuple[File, ...]:
+    """Return modules of Holdfast that a program imports, with their own imports, unless `host_library` has them."""
+    return tuple(map(_shipped, sorted({each for name in names for each in with_imports(name)} - {*_library()})))
+
+
+def _shipped(name: str) -> File:
+    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module(name))
 
 
 @cache
 def with_imports(name: str) -> tuple[str, ...]:
     """Return a module and all modules of Holdfast that it imports, each after those that it needs."""
+    return (*_imported(module(name)), name)
+
+
+@cache
+def _imported(text: str) -> tuple[str, ...]:
     needed: list[str] = []
-    for source, names in _IMPORT.findall(module(name)):
+    for source, names in _IMPORT.findall(text):
         is_package = bool(submodules(source))
         needed += [f"{source}.{each}" for each in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
-    return (*dict.fromkeys(each for one in needed for each in with_imports(one)), name)
-
-
-def shared(name: str) -> File:
-    """Return a module of Holdfast that programs on servers import by its usual name."""
-    return File(f"{LIBRARY}/{name.replace('.', '/')}.py", module(name))
+    return tuple(dict.fromkeys(each for one in needed for each in with_imports(one)))
 
 
 def probing(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
-    """Return `model/probing.py`, the file `PROBES` for it, and the modules that understand the answers."""
+    """Return the file `PROBES` for `host/probing.py`, and the modules that understand the answers."""
     probes = [_as_data(each, probe) for each in neighbours for probe in each.probes]
-    modules = sorted({"holdfast.model.probing", "holdfast.model.watch", *(each["module"] for each in probes)})
+    readers = shared(*(each["module"] for each in probes))
     lines = ",\n".join(json.dumps(each, ensure_ascii=False) for each in probes)
-    return (*map(shared, modules), File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
+    return (*readers, File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
 
 
 def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
@@ -95,8 +109,10 @@ def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
 
 
 def digest(parts: Iterable[Part]) -> str:
-    """Return what changes with the text of any program among parts.
+    """Return what changes with the text of any program among parts, or of a module of Holdfast that they import.
 
     A service has it in its settings when it shares its program: a file can restart one unit only.
     """
-    return sha256("".join(part.content for part in parts if isinstance(part, File)).encode()).hexdigest()[:12]
+    texts = [part.content for part in parts if isinstance(part, File)]
+    texts += map(module, sorted({name for text in texts for name in _imported(text)}))
+    return sha256("".join(texts).encode()).hexdigest()[:12]

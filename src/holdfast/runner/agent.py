@@ -36,7 +36,7 @@ class AskError(KnownError):
 @cache
 def _modules(ask: str) -> list[tuple[str, str]]:
     """Each request carries the modules that it needs, and no more: looking is frequent, and must stay cheap."""
-    parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.runner", _PACKAGE)]
+    parents = [(name, "") for name in ("holdfast", "holdfast.host", "holdfast.model", "holdfast.runner", _PACKAGE)]
     needed = dict.fromkeys((*with_imports(f"{_PACKAGE}.{ask}"), *with_imports(f"{_PACKAGE}.entry")))
     return parents + [(name, module(name)) for name in needed]
 

@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 from holdfast.design.design import Design
 from holdfast.design.judge import newest_term
-from holdfast.model import sites
+from holdfast.model import site_state
 from holdfast.model.member import Member
-from holdfast.model.sites import Term
+from holdfast.model.site_state import Term
 from holdfast.model.task import Task
 from holdfast.model.watch import Reading, State
 from holdfast.runner.operation import Operation
@@ -34,7 +34,7 @@ def switch(
 
     ``reached`` hears each milestone, again at every look.
     """
-    heard = {each: readings[each] for each in keepers(design) if sites.TERM in readings[each].facts}
+    heard = {each: readings[each] for each in keepers(design) if site_state.TERM in readings[each].facts}
     near = {each: reading for each, reading in heard.items() if design.spec.host(each.host).site == to}
     far = {each: reading for each, reading in heard.items() if each not in near}
     other = next(each.name for each in design.spec.sites if each.name != to)
@@ -69,7 +69,7 @@ def switch(
 
 def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task:
     def writes(reading: Reading) -> bool:
-        return reading.facts.get(sites.TERM) != str(term.number) or bool(reading.facts[sites.WRITING])
+        return reading.facts.get(site_state.TERM) != str(term.number) or bool(reading.facts[site_state.WRITING])
 
     return Task(
         min(far),
@@ -82,33 +82,33 @@ def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task
 
 
 def _milestones(reading: Reading, term: Term) -> Iterator[str]:
-    if reading.state is State.OK and reading.facts[sites.TERM] == str(term.number):
+    if reading.state is State.OK and reading.facts[site_state.TERM] == str(term.number):
         yield "new term agreed"
-        yield from (f"{layer} writable" for layer in reading.facts[sites.WRITING].split(", ") if layer)
+        yield from (f"{layer} writable" for layer in reading.facts[site_state.WRITING].split(", ") if layer)
 
 
 def _serves(reading: Reading, term: Term) -> bool:
     facts = reading.facts
-    return reading.state is State.OK and facts[sites.TERM] == str(term.number) and not facts[sites.AWAITED]
+    return reading.state is State.OK and facts[site_state.TERM] == str(term.number) and not facts[site_state.AWAITED]
 
 
 def _obstacles(design: Design, heard: Readings) -> Iterator[str]:
     yield from (f"{each.name} does not answer" for each in keepers(design) if each not in heard)
-    yield from sorted({each.facts[sites.NOT_READY] for each in heard.values()} - {""})
+    yield from sorted({each.facts[site_state.NOT_READY] for each in heard.values()} - {""})
 
 
 def complete_until(readings: Readings) -> dict[str, datetime]:
     """Return by layer the moment until which the standby site has all that was written."""
     facts = (each for reading in readings.values() for each in reading.facts.items())
-    found = sorted((float(text), name) for name, text in facts if name.startswith(sites.UNTIL))
-    return {name.removeprefix(sites.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in found}
+    found = sorted((float(text), name) for name, text in facts if name.startswith(site_state.UNTIL))
+    return {name.removeprefix(site_state.UNTIL): datetime.fromtimestamp(until, UTC) for until, name in found}
 
 
 def _transactions(readings: Readings) -> dict[str, int]:
     """Return by layer how many transactions a site has."""
     facts = (each for reading in readings.values() for each in reading.facts.items())
-    found = sorted((int(text), name) for name, text in facts if name.startswith(sites.TRANSACTIONS))
-    return {name.removeprefix(sites.TRANSACTIONS): count for count, name in found}
+    found = sorted((int(text), name) for name, text in facts if name.startswith(site_state.TRANSACTIONS))
+    return {name.removeprefix(site_state.TRANSACTIONS): count for count, name in found}
 
 
 def _loss(near: Readings, far: Readings, to: str, other: str) -> str:

@@ -6,7 +6,7 @@ from holdfast.model.announce import HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY
-from holdfast.model.sites import IN_CHARGE
+from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 

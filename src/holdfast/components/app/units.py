@@ -20,7 +20,7 @@ from holdfast.model.folders import ROOT, shared
 from holdfast.model.parts import File, literal
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import contents
-from holdfast.model.sites import GATE, IN_CHARGE
+from holdfast.model.site_state import GATE, IN_CHARGE
 from holdfast.model.spec import Layer
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms

@@ -10,7 +10,7 @@ from holdfast.components.app.spec import Job, Worker, called, options_of, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import digest, host_library
+from holdfast.model.programs import digest
 from holdfast.model.spec import Layer
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms
@@ -104,10 +104,11 @@ def guard_parts(context: Context) -> Iterator[Part]:
     own, folder = guard(layer), settings_file(layer).rpartition("/")[0]
     timers = {name: _timer(layer, name) for name in jobs}
     units = [service(layer, "worker", name) for name in workers]
-    client = host_library()
+    guard_file = File(
+        guard_program(layer), program(__package__, "single"), mode=0o755, unit=own, effect=Effect.RESTART
+    )
     yield Package("python3")
-    yield from client
-    yield File(guard_program(layer), program(__package__, "single"), mode=0o755, unit=own, effect=Effect.RESTART)
+    yield guard_file
     yield Directory(folder, mode=0o700)
     yield from _certificates(context.host.name, folder)
     facts = {
@@ -117,8 +118,8 @@ def guard_parts(context: Context) -> Iterator[Part]:
         "gateway": context.bound(DcsTerms)[0].offer.terms.gateway,
         "endpoints": [f"{each.host.address}:{each.offer.port}" for each in _nearest(context)],
         "target": target(layer),
-        # The guard restarts with it.
-        "program": digest(client),
+        # The guard restarts when a module that it imports changes.
+        "program": digest((guard_file,)),
         "units": [*units, *(service(layer, "job", name) for name in jobs)],
         "jobs": {
             name: {"at": each.at, "unit": service(layer, "job", name), "stop_within_s": seconds(each.stop_within)}

@@ -23,7 +23,7 @@ from holdfast.components.galera.names import (
 from holdfast.model.backup import Backup, Backups, Copy, Inventory
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, Step, Unit
-from holdfast.model.sites import STANDBY
+from holdfast.model.site_state import STANDBY
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, until_done
 from holdfast.model.templates import render

@@ -5,8 +5,7 @@ import json
 from holdfast.components.galera.names import CONFIGURATION, DOMAIN, REPLICATOR, SITE_UNIT, USER, secret, tool
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, Unit, value
-from holdfast.model.programs import digest, shared
-from holdfast.model.sites import REPORTS
+from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
@@ -45,7 +44,7 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
         user=USER,
         command=tool("site", SETTINGS),
         reports=REPORTS.removeprefix("/run/"),
-        digest=f"{version} {digest((shared('holdfast.model.sites'),))}",
+        digest=version,
     )
     text = json.dumps(settings, indent=2) + "\n"
     return (

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 
 from holdfast.model.component import Context, Declaration, Need, Offer
-from holdfast.model.sites import IN_CHARGE, STANDBY
+from holdfast.model.site_state import IN_CHARGE, STANDBY
 from holdfast.model.terms import RelayTerms
 
 PORT = 7943

@@ -48,7 +48,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(STATE, mode=0o700),
         *package(__package__, "patch_tool", MODULES),
         launcher("patch", "patch_tool "),
-        shared("holdfast.model.updates"),
+        *shared("holdfast.model.updates"),
         *_certificates(context.host.name, PURPOSE),
         *(_certificates(context.host.name, "dcs") if keeps_lock else ()),
         *_units(context),

@@ -9,7 +9,7 @@ from holdfast.model.backup import KEY_IS_KEPT, STATE
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
-from holdfast.model.sites import IN_CHARGE, KEPT
+from holdfast.model.site_state import IN_CHARGE, KEPT
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import Repository, backup_options, repositories

@@ -6,7 +6,7 @@ from holdfast.components.pgbackrest.build import MISSED, NOTE, PROOFS, SENT, SER
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.component import Context
-from holdfast.model.sites import STANDBY
+from holdfast.model.site_state import STANDBY
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.templates import render

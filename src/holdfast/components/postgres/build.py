@@ -25,7 +25,7 @@ from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.programs import digest, launcher, package
 from holdfast.model.rotation import Phase, new
-from holdfast.model.sites import IN_CHARGE
+from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms

@@ -6,8 +6,8 @@ from typing import Any
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, Unit
-from holdfast.model.programs import digest, shared
-from holdfast.model.sites import REPORTS
+from holdfast.model.programs import digest
+from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Host
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
@@ -50,7 +50,7 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         layer=layer,
         command=site_command(context),
         reports=REPORTS.removeprefix("/run/"),
-        digest=digest((*programs, shared("holdfast.model.sites"))),
+        digest=digest(programs),
     )
     before_start = render(__package__, "site.conf.j2", command=site_command(context))
     return (

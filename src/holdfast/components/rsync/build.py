@@ -5,8 +5,8 @@ import json
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.folders import mounted, owner, users
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import LIBRARY, digest, package, shared
-from holdfast.model.sites import REPORTS
+from holdfast.model.programs import LIBRARY, digest, package
+from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
@@ -35,7 +35,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     own, facts = f"pki/{PURPOSE}/{context.host.name}", settings(context)
-    programs = (*package(__package__, PACKAGE, MODULES), shared("holdfast.model.sites"))
+    programs = package(__package__, PACKAGE, MODULES)
     identity = f"{value(f'{own}.crt')}\n{value(f'{own}.key')}\n"
     values = facts | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
     return (

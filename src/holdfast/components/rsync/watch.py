@@ -3,7 +3,7 @@
 from holdfast.components.rsync.build import MIRROR, SERVER
 from holdfast.components.rsync.readings import read_mirror
 from holdfast.model.component import Context
-from holdfast.model.sites import REPORTS
+from holdfast.model.site_state import REPORTS
 from holdfast.model.watch import Probe
 
 

@@ -5,14 +5,14 @@ from dataclasses import asdict
 
 from holdfast.model.component import Context, Declaration, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, value
-from holdfast.model.programs import LIBRARY, digest, launcher, package, shared
-from holdfast.model.sites import GATE, IN_CHARGE, Term
+from holdfast.model.programs import LIBRARY, digest, launcher, package
+from holdfast.model.site_state import GATE, IN_CHARGE, Term
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
 NAME, PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
-PACKAGE, MODULES = "site_tool", ("__init__", "__main__", "gate", "peers")
+PACKAGE, MODULES = "site_tool", ("__init__", "__main__", "gate", "gossip")
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 
 
@@ -28,7 +28,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    programs = (*package(__package__, PACKAGE, MODULES), shared("holdfast.model.sites"))
+    programs = package(__package__, PACKAGE, MODULES)
     unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=digest(programs))
     own = f"pki/{PURPOSE}/{context.host.name}"
     return (

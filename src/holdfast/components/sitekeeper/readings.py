@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from holdfast.model import sites
-from holdfast.model.sites import View
+from holdfast.host import records
+from holdfast.model import site_state
+from holdfast.model.site_state import SiteView
 from holdfast.model.watch import Output, Reading, State
 
 # A heartbeat is written, read and passed on once a second each; more than this is lag.
@@ -21,8 +22,8 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     if output.exit_code:
         return Reading(State.DOWN, reason=f"does not run: {output.stderr.strip() or 'no answer'}")
     clock, _, text = output.stdout.partition("\n")
-    now, view = float(clock), sites.read_view(text)
-    if now - view.at > sites.FRESH_S:
+    now, view = float(clock), records.parse(SiteView, text)
+    if now - view.at > site_state.FRESH_S:
         return Reading(State.DOWN, reason=f"has not looked for {now - view.at:.0f} s: it would miss a switch")
     own = view.term.site == site
     standby = far if own else near
@@ -31,11 +32,11 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     ]
     late = "; ".join(_late(view, standby, files))
     facts = {
-        sites.TERM: str(view.term.number),
-        sites.SITE: view.term.site,
-        sites.WRITING: ", ".join(writing),
-        sites.AWAITED: ", ".join(name for name in near if name not in writing),
-        sites.NOT_READY: late,
+        site_state.TERM: str(view.term.number),
+        site_state.SITE: view.term.site,
+        site_state.WRITING: ", ".join(writing),
+        site_state.AWAITED: ", ".join(name for name in near if name not in writing),
+        site_state.NOT_READY: late,
         "standby ready": str(int(not late)),
         **dict(_lag(view, standby)),
         **dict(_transactions(view, near)),
@@ -49,20 +50,20 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     return Reading(State.OK, "active host" if own else "standby host", facts=facts, warning=warning)
 
 
-def _lag(view: View, standby: Layers) -> Iterator[tuple[str, str]]:
+def _lag(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in standby.items():
         if until := max((each.until for each in view.reports(layer, hosts).values()), default=0.0):
-            yield sites.UNTIL + layer, f"{until:.3f}"
-            yield sites.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
+            yield site_state.UNTIL + layer, f"{until:.3f}"
+            yield site_state.BEHIND + layer, f"{max(view.at - until, 0.0):.1f}"
 
 
-def _transactions(view: View, near: Layers) -> Iterator[tuple[str, str]]:
+def _transactions(view: SiteView, near: Layers) -> Iterator[tuple[str, str]]:
     for layer, hosts in near.items():
         if count := max((each.transactions for each in view.reports(layer, hosts).values()), default=0):
-            yield sites.TRANSACTIONS + layer, str(count)
+            yield site_state.TRANSACTIONS + layer, str(count)
 
 
-def _late(view: View, standby: Layers, files: Sequence[str]) -> Iterator[str]:
+def _late(view: SiteView, standby: Layers, files: Sequence[str]) -> Iterator[str]:
     for layer, hosts in standby.items():
         reports, ready_s = view.reports(layer, hosts), FILES_READY_S if layer in files else READY_S
         for host in hosts:

@@ -5,7 +5,7 @@ from functools import partial
 from holdfast.components.sitekeeper.build import UNIT, followers
 from holdfast.components.sitekeeper.readings import read_site
 from holdfast.model.component import Context
-from holdfast.model.sites import VIEW
+from holdfast.model.site_state import VIEW
 from holdfast.model.watch import Probe
 
 

@@ -8,7 +8,7 @@ from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, value
 from holdfast.model.programs import launcher, package
 from holdfast.model.remains import PROGRAM
-from holdfast.model.sites import STANDBY
+from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, leaves
 from holdfast.model.templates import render

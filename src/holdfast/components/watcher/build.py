@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 
 from holdfast.model.component import Binding, Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
-from holdfast.model.programs import LIBRARY, digest, host_library, package
+from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.spec import Durability, Host, Layer, Spec
 from holdfast.model.sql import FailoverTerms
 from holdfast.model.templates import render
@@ -113,7 +113,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def programs() -> tuple[Part, ...]:
     """Return the program that all services of a host share."""
-    return (*package(__package__, PACKAGE, MODULES), *host_library())
+    return package(__package__, PACKAGE, MODULES)
 
 
 def _certificates(names: Names, host: str) -> Iterable[File]:

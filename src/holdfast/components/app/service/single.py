@@ -19,7 +19,8 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.host.dcs import DcsError, Gateway, credentials, decoded, encoded
+from holdfast.host.dcs import DcsError, Gateway, decoded, encoded
+from holdfast.host.peers import credentials
 
 Data = dict[str, Any]
 # A lease ends so long after its last renewal; so often it is renewed; so long after the last one all is killed.

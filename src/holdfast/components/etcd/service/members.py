@@ -13,14 +13,14 @@ from functools import partial
 from itertools import cycle
 from typing import Any
 
-from holdfast.host import dcs
-from holdfast.host.dcs import ask_once, credentials
+from holdfast.host.dcs import ask_once
+from holdfast.host.peers import TROUBLE, credentials
 
 TLS = "/etc/etcd/tls"
 ANSWER_S = 3.0
 # The engine refuses a change until all members have been connected for 5 s, and a learner that is behind.
 PATIENCE_S, PAUSE_S = 60.0, 0.5
-TROUBLE = (*dcs.TROUBLE, KeyError)
+TROUBLE = (*TROUBLE, KeyError)
 Ask = Callable[[str, str, dict[str, Any]], Any]
 
 

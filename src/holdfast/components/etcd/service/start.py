@@ -19,8 +19,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import dcs, files
-from holdfast.host.dcs import ask_once, credentials
+from holdfast.host import files
+from holdfast.host.dcs import ask_once
+from holdfast.host.peers import TROUBLE, credentials
 
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
@@ -31,7 +32,7 @@ ANSWER_S = 3.0
 # The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
 SETTLED_S = 15.0
 # What a member says that is not there, or not well.
-TROUBLE = (*dcs.TROUBLE, KeyError)
+TROUBLE = (*TROUBLE, KeyError)
 # What it says of damaged data as it ends. On a full disk it panics, too, and is well when there is room.
 DAMAGED = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"

@@ -9,15 +9,15 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from holdfast.host import dcs
-from holdfast.host.dcs import ask_once, credentials
+from holdfast.host.dcs import ask_once
+from holdfast.host.peers import TROUBLE, credentials
 
 TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"
 ANSWER_S = 1.0
 Ask = Callable[[str, str, dict[str, Any]], Any]
 # What a member says that is not there, or not well.
-TROUBLE = (*dcs.TROUBLE, KeyError)
+TROUBLE = (*TROUBLE, KeyError)
 
 
 def successor(leader: str, others: Sequence[str], ask: Ask) -> tuple[str, str] | None:

@@ -9,22 +9,21 @@ import json
 import sys
 import time
 from dataclasses import asdict, dataclass, replace
-from pathlib import Path
 from uuid import uuid4
 
-from holdfast.model import sites
-from holdfast.model.sites import Report, View
+from holdfast.host import errors, sites
+from holdfast.model.site_state import Report, SiteView
 
 from . import replication
 from .accounts import REPLICATOR
-from .facts import COPIES, Facts, read_facts, read_json, write_json
+from .facts import COPIES, Facts, read_facts, read_json
 from .replication import LIMIT_S, Source, disconnect, link_of, logged
 from .session import Session, SilentError, StatementError, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 LOOK_S, BEAT_S, AGAIN_S = 0.25, 1.0, 2.0
 HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
-TROUBLE = (SilentError, StatementError, OSError, *sites.MALFORMED)
+TROUBLE = (SilentError, StatementError, OSError, errors.Failed, ValueError, LookupError, TypeError, AttributeError)
 _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
 
@@ -72,7 +71,7 @@ class Member:
         self.session.ask(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", LIMIT_S)
 
 
-def lead(member: Member, view: View) -> None:
+def lead(member: Member, view: SiteView) -> None:
     """Take the next step of the site in charge."""
     (beat, lineage), far = member.rows(), view.reports(member.layer, member.far)
     step = leading_step(member.site, view.term, beat, lineage, far)
@@ -93,7 +92,7 @@ def lead(member: Member, view: View) -> None:
         member.beat(beat, view.term.number)
 
 
-def stand_by(member: Member, view: View, present: set[str]) -> None:
+def stand_by(member: Member, view: SiteView, present: set[str]) -> None:
     """Take the next step of the standby site. ``present``: the members that are in its cluster now."""
     near, far = (
         {host: each for host, each in view.reports(member.layer, hosts).items() if each.term == view.term.number}
@@ -124,7 +123,7 @@ def begin(member: Member, lineage: Lineage, writer: Report, start: int) -> None:
     member.put(LINEAGE, replace(lineage, source=writer.details["history"], start=start, stale=stale, copying=False))
 
 
-def follow(member: Member, view: View, lineage: Lineage) -> None:
+def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
     """Replicate from a member of the other site that has the history of these data."""
     far, link = view.reports(member.layer, member.far), link_of(member.session)
     able = {member.far[host]: host for host, each in far.items() if each.details["history"] == lineage.source}
@@ -148,16 +147,11 @@ def copy(member: Member, host: str, writer: Report) -> None:
         replication.dump(COPIES / f"{name}.sql.gz")
         print(f"the data are copied anew; the old ones are in {COPIES}/{name}.sql.gz")
     # Dumps take long: this site may have been put in charge meanwhile.
-    if look().term.site != member.site:
+    if sites.view().term.site != member.site:
         member.put(LINEAGE, Lineage(copying=True))
         replication.load(fetched)
         begin(member, Lineage(), writer, start)
     fetched.unlink()
-
-
-def look() -> View:
-    """Return what this host knew last. Raises one of `TROUBLE`."""
-    return sites.read_view(Path(sites.VIEW).read_text())
 
 
 def set_writable(session: Session, wanted: bool) -> None:
@@ -168,7 +162,7 @@ def set_writable(session: Session, wanted: bool) -> None:
 
 def attend(member: Member) -> Report:
     """Take one step, and return how this member is then. Raises one of `TROUBLE`."""
-    session, view = member.session, look()
+    session, view = member.session, sites.view()
     if view.term.site != member.site:
         set_writable(session, False)
     # A member without a majority refuses to answer.
@@ -196,7 +190,7 @@ def main(member: Member) -> None:
     said = ""
     while True:
         try:
-            write_json(member.facts.report, asdict(attend(member)))
+            sites.report(member.layer, attend(member))
             said = ""
         except TROUBLE as error:
             # The client counts its lines, and names the number in each error.

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from holdfast.model.sites import Report, Term
+from holdfast.model.site_state import Report, Term
 
 # BEAT: write a heartbeat. OPEN: the first one after the other site's. CLOSE: the final one.
 # FOLLOW: replicate. TURN: begin to, from where the other site took over. COPY: fetch all data anew.

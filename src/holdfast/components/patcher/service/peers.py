@@ -10,8 +10,9 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from holdfast.host.dcs import DcsError, credentials
-from holdfast.model.probing import readings
+from holdfast.host.dcs import DcsError
+from holdfast.host.peers import credentials
+from holdfast.host.probing import readings
 from holdfast.model.updates import Phase, Turn
 from holdfast.model.watch import Reading, State
 

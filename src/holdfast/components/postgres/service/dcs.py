@@ -6,7 +6,8 @@ import ssl
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from holdfast.host.dcs import Gateway, credentials, decoded, encoded
+from holdfast.host.dcs import Gateway, decoded, encoded
+from holdfast.host.peers import credentials
 
 from .facts import Facts
 

@@ -5,7 +5,7 @@ import json
 import re
 from pathlib import Path
 
-from holdfast.model.sites import Report
+from holdfast.model.site_state import Report
 
 from .facts import Facts
 from .sessions import run

@@ -14,13 +14,13 @@ import signal
 import sys
 import time
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import errors, files, sites
 from holdfast.host.dcs import DcsError
-from holdfast.model import sites
-from holdfast.model.sites import Report, View
+from holdfast.model import site_state
+from holdfast.model.site_state import IN_CHARGE, Report, SiteView
 
 from . import remote_archive, standby
 from .dcs import LEADER, dcs_of
@@ -39,7 +39,7 @@ REST_S, STEP_S, HURRY_S = 1.0, 0.2, 60.0
 # So long replicas leave it to their leader to stop cleanly. After that Patroni stops it as in a crash.
 CLEAN_S = 30.0
 PATIENCE_S = 25.0
-TROUBLE = (DcsError, Failed, LateError, OSError, *sites.MALFORMED)
+TROUBLE = (DcsError, Failed, LateError, OSError, errors.Failed, ValueError, LookupError, TypeError, AttributeError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +61,6 @@ class Member:
     catch_up: standby.CatchUp = field(default_factory=standby.CatchUp)
 
 
-def look() -> View:
-    """Return what this host knows now. Raises one of `TROUBLE`."""
-    view = sites.read_view(Path(sites.VIEW).read_text())
-    if time.time() - view.at > sites.FRESH_S:
-        raise Failed("holdfast-site does not say which site is in charge")
-    return view
-
-
 def configure(member: Member, before: str, wanted: Config | None) -> None:
     """Set ``standby_cluster``, or remove it, unless the configuration is no longer the text ``before``."""
     config = json.loads(before) if before else read(member.shared)
@@ -83,7 +75,7 @@ def source(member: Member, host: str) -> Config:
     return FENCE | second_way | {"host": member.far[host], "port": member.facts.port}
 
 
-def step(member: Member, view: View, own: Report | None, waited_s: float) -> bool:
+def step(member: Member, view: SiteView, own: Report | None, waited_s: float) -> bool:
     """Do the next thing that the term asks for; return whether this member was found fenced."""
     facts, far = member.facts, view.reports(member.layer, member.far)
     keys = dcs_of(facts).texts(CONFIG, LEADER)
@@ -114,7 +106,7 @@ def step(member: Member, view: View, own: Report | None, waited_s: float) -> boo
     return leader != facts.name or Api(facts.url, facts.tls).ask("/patroni")["role"] == "standby_leader"
 
 
-def take_over(member: Member, view: View, own: Report, config: str) -> None:
+def take_over(member: Member, view: SiteView, own: Report, config: str) -> None:
     """Have Patroni promote this site, or first fetch what is missing from the other one."""
     reports = view.reports(member.layer, (*member.near, *member.far)) | {member.facts.name: own}
     if standby.may_write(view.term, member.near, member.far, reports):
@@ -176,9 +168,9 @@ def put_aside(facts: Facts, kept: Path, why: str) -> None:
     print(f"the data are copied anew, as {why}; the old ones are in {kept}")
 
 
-def attend(member: Member, view: View, waited_s: float) -> bool:
+def attend(member: Member, view: SiteView, waited_s: float) -> bool:
     """Look at this member, take one step, and report; return whether it writes. Raises one of `TROUBLE`."""
-    own, path = None, Path(sites.REPORTS, member.layer, "report.json")
+    own = None
     with suppress(Failed, OSError):
         own = beat(member.facts, view.term.number)
     try:
@@ -188,10 +180,7 @@ def attend(member: Member, view: View, waited_s: float) -> bool:
             own = beat(member.facts, view.term.number)
             own = replace(own, fenced=not own.writes)
     finally:
-        if own:
-            files.replace(path, json.dumps(asdict(own)))
-        else:
-            path.unlink(missing_ok=True)
+        sites.report(member.layer, own)
     return bool(own and own.writes)
 
 
@@ -201,7 +190,7 @@ def keep(member: Member) -> None:
     while True:
         now = time.monotonic()
         try:
-            view = look()
+            view = sites.view()
             if view.term != term:
                 term, since = view.term, now
             writing = member.near if view.term.site == member.site else member.far
@@ -220,12 +209,12 @@ def keep(member: Member) -> None:
 
 def is_prepared(member: Member) -> bool:
     """Tell whether Patroni may start: this site is in charge, or fenced. A new one would make an empty database."""
-    if Path(sites.IN_CHARGE).exists():
+    if Path(IN_CHARGE).exists():
         return True
     config = dcs_of(member.facts).texts(CONFIG).get(CONFIG, "")
     if STANDBY in json.loads(config or "{}"):
         return True
-    if Path(sites.STANDBY).exists():
+    if Path(site_state.STANDBY).exists():
         configure(member, config, FENCE)
     return False
 
@@ -233,7 +222,7 @@ def is_prepared(member: Member) -> bool:
 def clone(member: Member) -> None:
     """Become pg_basebackup from the other site's writer, as soon as there is one. Raises one of `TROUBLE`."""
     facts = member.facts
-    while (view := look()).term.site != member.site:
+    while (view := sites.view()).term.site != member.site:
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, dcs_of(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
             session, environment = remote_archive.login(facts, member.far[writer], "replicator")
@@ -248,7 +237,7 @@ def fetch(member: Member, name: str, path: Path) -> bool:
 
     A switch waits for the answer, so all else is refused without a question. Raises one of `TROUBLE`.
     """
-    view = look()
+    view = sites.view()
     far = view.reports(member.layer, member.far)
     writer = standby.writer(view.term, far)
     if not writer or not SEGMENT.fullmatch(name) or start_of(name, member.facts) >= far[writer].details["oldest"]:

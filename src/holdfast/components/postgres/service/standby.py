@@ -4,7 +4,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from holdfast.model.sites import Report, Term
+from holdfast.model.site_state import Report, Term
 
 Reports = Mapping[str, Report]
 # For so long a member may come no nearer to the log that it could stream. An archive keeps it waiting for 30 s first.

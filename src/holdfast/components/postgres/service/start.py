@@ -21,7 +21,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.host.dcs import DcsError, credentials
+from holdfast.host.dcs import DcsError
+from holdfast.host.peers import credentials
 
 from .dcs import INITIALIZE, RESTORE, Dcs, Note, waits
 from .facts import Facts, read_facts

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.model.probing import readings
+from holdfast.host.probing import readings
 from holdfast.model.watch import SEVERITY, Reading, State
 
 UNAVAILABLE = -1

@@ -13,9 +13,9 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from holdfast.host import files
-from holdfast.model import sites
-from holdfast.model.sites import Term, View
+from holdfast.host import files, sites
+from holdfast.host.errors import Failed
+from holdfast.model.site_state import SiteView, Term
 
 from .copying import GROUP, TICK_S, Settings, copy
 from .steps import State, Step, next_step
@@ -33,15 +33,11 @@ def save(state: State) -> None:
     files.replace(Path.cwd() / STATE, json.dumps(asdict(state)))
 
 
-def look(settings: Settings) -> tuple[State, View]:
+def look(settings: Settings) -> tuple[State, SiteView]:
     """Report the state of the folder; return it, and what this host knows of both sites. Raises OSError."""
     state = State(**json.loads(STATE.read_text()))
-    files.replace(Path(settings.run, "report.json"), json.dumps(asdict(state.report())))
-    with os.fdopen(os.open(sites.VIEW, os.O_RDONLY | os.O_NOFOLLOW)) as file:
-        view = sites.read_view(file.read())
-    if time.time() - view.at > sites.FRESH_S:
-        raise OSError("this host does not know which site is in charge")
-    return state, view
+    sites.report(settings.layer, state.report())
+    return state, sites.view()
 
 
 def set_mode(mode: int) -> None:
@@ -85,7 +81,7 @@ def work(settings: Settings) -> None:
             continue
         try:
             state = take(step, sources, settings, state, view.term)
-        except OSError:
+        except (Failed, OSError):
             save(replace(state, follows=False))
             raise
         save(state)
@@ -103,7 +99,7 @@ def attend(settings: Settings) -> None:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             # The host that works may be replacing the state right now. A report that stays away is noticed anyway.
-            with suppress(OSError, ValueError):
+            with suppress(Failed, OSError, ValueError):
                 look(settings)
             Path(settings.run, "failure").unlink(missing_ok=True)
             return
@@ -118,7 +114,7 @@ def main(settings: Settings) -> None:
     while True:
         try:
             attend(settings)
-        except OSError as error:
+        except (Failed, OSError) as error:
             print(error)
             files.replace(Path(settings.run, "failure"), str(error))
         time.sleep(TICK_S)

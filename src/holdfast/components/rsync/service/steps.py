@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from holdfast.model.sites import Report, Term
+from holdfast.model.site_state import Report, Term
 
 Step = Enum("Step", "WAIT CLOSE COPY COPY_AND_OPEN OPEN")
 

@@ -3,7 +3,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from holdfast.model.sites import Message, Term
+from holdfast.model.site_state import Message, Term
 
 
 def may_serve(

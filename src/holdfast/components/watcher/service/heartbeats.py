@@ -9,7 +9,7 @@ import threading
 import time
 from typing import Any
 
-from holdfast.host.dcs import ask, connect
+from holdfast.host.peers import ask, connect
 
 Json = dict[str, Any]
 # Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from holdfast.host.dcs import ask, ask_once, connect
+from holdfast.host.dcs import ask_once
+from holdfast.host.peers import ask, connect
 
 from .values import DatabaseRole
 

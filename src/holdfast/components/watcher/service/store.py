@@ -6,7 +6,8 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from holdfast.host.dcs import TROUBLE, DcsError, Gateway, connect
+from holdfast.host.dcs import DcsError, Gateway
+from holdfast.host.peers import TROUBLE, connect
 
 from .values import Txn, View
 from .views import look_request, txn_request, view_of, watch_request

@@ -1,7 +1,5 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Sites: which one is in charge, and how programs on servers learn it. To a design this module is also text."""
+"""Two sites: which one is in charge, and what hosts tell each other about that. See also `host/sites.py`."""
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -9,7 +7,7 @@ from typing import Any
 FOLDER = "/run/holdfast-site"
 # At most one of these two files exists. With neither, the host does not know yet, and must serve nothing.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
-# A `View` as JSON.
+# A `SiteView` as JSON.
 VIEW = f"{FOLDER}/view.json"
 # The term as JSON, written when a new one begins.
 KEPT = "/var/lib/holdfast-site/term.json"
@@ -23,7 +21,6 @@ GATE = "/usr/local/lib/holdfast/site-gate"
 TERM, SITE, WRITING, NOT_READY = "term", "site in charge", "layers that write", "not ready"
 AWAITED, BEHIND, UNTIL = "layers that do not write", "seconds behind of ", "complete until of "
 TRANSACTIONS = "transactions of "
-MALFORMED = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -65,7 +62,7 @@ class Message:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class SiteView:
     """What a host knew at a moment: its own term and gate, and the messages of all that it hears, itself included."""
 
     at: float
@@ -77,29 +74,3 @@ class View:
         """Return what those of some hosts report of a layer that are heard."""
         heard = ((name, self.hosts[name].reports) for name in hosts if name in self.hosts)
         return {name: own[layer] for name, own in heard if layer in own}
-
-
-def read_term(data: Any) -> Term:
-    """Return a term from JSON data. Raises one of `MALFORMED`."""
-    return Term(int(data["number"]), str(data["site"]), bool(data["lost"]))
-
-
-def read_report(data: Any) -> Report:
-    """Return a report from JSON data. Raises one of `MALFORMED`."""
-    writes, fenced, follows = (bool(data[key]) for key in ("writes", "fenced", "follows"))
-    position = [int(each) for each in data["position"]]
-    rest = float(data["until"]), dict(data["details"]), int(data.get("transactions", 0))
-    return Report(int(data["term"]), writes, fenced, follows, position, *rest)
-
-
-def read_message(data: Any) -> Message:
-    """Return a message from JSON data. Raises one of `MALFORMED`."""
-    reports = {layer: read_report(each) for layer, each in data["reports"].items()}
-    return Message(read_term(data["term"]), bool(data["in_charge"]), reports)
-
-
-def read_view(text: str) -> View:
-    """Return the view that a text holds. Raises one of `MALFORMED`."""
-    data = json.loads(text)
-    hosts = {name: read_message(each) for name, each in data["hosts"].items()}
-    return View(data["at"], read_term(data["term"]), data["in_charge"], hosts)

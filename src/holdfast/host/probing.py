@@ -1,38 +1,26 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""How programs on a server ask its members for their health, as `holdfast status` does; to a design it is text."""
+"""How programs on a server ask its members for their health, as `holdfast status` does."""
 
-import subprocess
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from importlib import import_module
 from typing import Any
 
+from holdfast.host import commands
 from holdfast.model.watch import PATIENCE, Output, Probe, Reading, reading_of, worst
-
-LATE = 124
 
 
 def probe_of(settings: Mapping[str, Any]) -> Probe:
-    """Return a probe as it was written down."""
+    """Return a probe as `model/programs.py` wrote it down."""
     read = partial(getattr(import_module(settings["module"]), settings["read"]), **settings["options"])
     return Probe(settings["probe"], tuple(settings["argv"]), read, tuple(settings["units"]), settings["timeout_s"])
 
 
-def answer(probe: Probe, patience: int = 1) -> Output:
-    """Run a probe, for so many times its limit."""
-    limit_s = probe.timeout_s * patience
-    # timeout(1) also ends what the command has started. Ours is for a command that does not heed it.
-    argv = ("timeout", f"{limit_s:g}", *probe.argv)
-    try:
-        done = subprocess.run(
-            argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=limit_s + 1
-        )
-    except subprocess.TimeoutExpired:
-        return Output(LATE)
-    except OSError as error:
-        return Output(127, stderr=str(error))
-    return Output(done.returncode, done.stdout, done.stderr)
+def answer(probe: Probe, factor: int = 1) -> Output:
+    """Run a probe, with ``factor`` times its timeout."""
+    # A group of its own, so that the timeout also ends what the probe has left in the background.
+    done = commands.run(probe.argv, probe.timeout_s * factor, process_group=0)
+    return Output(done.exit_code) if done.timed_out else Output(done.exit_code, done.stdout, done.stderr)
 
 
 def answers(probes: Sequence[Probe]) -> list[Output]:

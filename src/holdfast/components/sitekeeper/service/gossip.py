@@ -1,0 +1,53 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""Every host streams its `Message` to all others at both sites, over connections that stay open."""
+
+import ssl
+import threading
+from collections.abc import Mapping
+
+from holdfast.host import peers
+from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.site_state import FRESH_S, Message
+
+REPEAT_S = 1.0
+
+
+class Gossip:
+    """This host's connections to all others (name → address). ``tls``: the folder of its certificates."""
+
+    def __init__(self, others: Mapping[str, str], port: int, tls: str, first: Message) -> None:
+        self._port, self._tls, self._own = port, tls, first
+        self._changed = threading.Condition()
+        self._heard: dict[str, Message] = {}
+        peers.Server(tls, self._speak, FRESH_S).listen(("", port))
+        for name, address in others.items():
+            peers.background(self._listen_to, name, address)
+
+    def heard(self) -> dict[str, Message]:
+        """Return the last message of each host that has not fallen silent."""
+        return self._heard.copy()
+
+    def tell(self, message: Message) -> None:
+        """Send a message to all now, if it is new, and repeat it from then on."""
+        with self._changed:
+            if message != self._own:
+                self._own = message
+                self._changed.notify_all()
+
+    def _speak(self, link: ssl.SSLSocket) -> None:
+        while True:
+            peers.send(link, sent := self._own)
+            with self._changed:
+                if sent is self._own:
+                    self._changed.wait(REPEAT_S)
+
+    def _listen_to(self, name: str, address: str) -> None:
+        # A host that is down may return at any time.
+        for _ in polls(FOREVER, REPEAT_S / 2):
+            try:
+                with peers.dial((address, self._port), name, peers.credentials(self._tls), REPEAT_S) as link:
+                    for message in peers.receive(Message, link, FRESH_S):
+                        self._heard[name] = message
+            except peers.TROUBLE as error:
+                if self._heard.pop(name, None):
+                    print(f"lost contact with {name}: {error!r}")
