@@ -16,6 +16,7 @@ import house
 from holdfast.cli.records import move_of
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
 from holdfast.components import registry
+from holdfast.components.prometheus.alerts import OWN_ALERTS
 from holdfast.design.design import Design, foresee, make_design
 from holdfast.design.planning import questions
 from holdfast.design.planning.first_file import spec_of
@@ -29,6 +30,7 @@ from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
 from holdfast.model.monitoring import MetricsTerms
+from holdfast.model.warnings import Code
 from holdfast.views.description.markdown import description
 from holdfast.views.description.subject import Subject
 from test_contract import home
@@ -354,6 +356,20 @@ def alerts_page(*designs: Design) -> str:
     )
     table = ["| alert | what is wrong | what to do | urgent | found by |", "|---|---|---|---|---|", *rows]
     return "\n".join(["# Alerts", "", FRESH, "", _wrapped(text), "", *table]) + "\n"
+
+
+def warnings_page() -> str:
+    """Return the page of the codes of warnings."""
+    text = (
+        "A warning tells of something that will go wrong unless somebody acts; the member is still healthy. Its text "
+        "may change between versions, its code does not. Scripts find the codes in `holdfast status --json`, as the "
+        "keys of each member's `warnings`. With a `metrics` layer they are the label `code` of "
+        "`holdfast_member_warning`, and of the [alert](alerts.md) `MemberWarns`."
+    )
+    alerts = {code: OWN_ALERTS.get(code, "MemberWarns") for code in Code}
+    rows = (f"| `{code.name}` | {code.value} | {f'`{name}`' if name else 'none'} |" for code, name in alerts.items())
+    table = ["| code | meaning | alert |", "|---|---|---|", *rows]
+    return "\n".join(["# Warnings", "", FRESH, "", _wrapped(text), "", *table]) + "\n"
 
 
 def _sentence(template: str) -> str:

@@ -17,6 +17,7 @@ from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
 from holdfast.model.programs import _as_data
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State, reading_of
 from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
@@ -93,13 +94,13 @@ def test_readers_need_nothing_that_is_not_on_a_server() -> None:
         ours = [line for line in path.read_text().splitlines() if line.startswith("from holdfast")]
         needed = {re.sub(r"from holdfast\.model(?:\.| import )(\w+).*", r"\1", line) for line in ours}
         sources = "".join(each.read_text() for each in path.parent.glob("*.py"))
-        assert needed <= {"watch", *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources)}, path
+        assert needed <= {"watch", "warnings", *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources)}, path
 
 
 def test_what_a_member_says_is_one_line_of_figures() -> None:
     found = {
         "x": Reading(State.DOWN, "leader", 'it "hangs"\nfor\t5 s', {"lag": "7", "at": "b"}, remedy="wait"),
-        "y": Reading(State.OK),
+        "y": Reading(State.OK, warnings={Code.JOB_FAILED: "one", Code.JOB_DELAYED: "two"}),
     }
     lines = list(figures(found, {"x": True, "y": False}))
     assert lines == [
@@ -108,6 +109,8 @@ def test_what_a_member_says_is_one_line_of_figures() -> None:
         'holdfast_member_reason{member="x",vital="true",reason="it \\"hangs\\" for 5 s",remedy="wait"} 1\n',
         'holdfast_member_fact{member="x",vital="true",fact="lag"} 7\n',
         'holdfast_member_state{member="y",vital="false"} 0\n',
+        'holdfast_member_warning{member="y",vital="false",code="JOB_FAILED",warning="one"} 1\n',
+        'holdfast_member_warning{member="y",vital="false",code="JOB_DELAYED",warning="two"} 1\n',
     ]
 
 

@@ -73,6 +73,7 @@ def test_the_page_of_alerts_is_fresh() -> None:
     must_be_fresh(
         ROOT / "docs/reference/alerts.md", pages.alerts_page(home("sitekeeper"), home("prometheus"), home("galera"))
     )
+    must_be_fresh(ROOT / "docs/reference/warnings.md", pages.warnings_page())
 
 
 def test_every_exit_code_has_a_meaning() -> None:

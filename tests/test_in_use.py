@@ -20,7 +20,7 @@ def test_what_an_update_has_replaced_is_restarted_one_by_one_with_the_leader_las
         machine.outdated.add("store.service")
     found = asyncio.run(lab.cluster().status())
     assert found.health == "healthy"
-    behind = [member.name for member, reading in found.members if "an older version runs" in reading.warning]
+    behind = [member.name for member, reading in found.members if "runs an older version" in reading.warning]
     assert behind == ["store@a", "store@b", "store@c"]
     effects = {change.member.host: change.effect for change in lab.plan().changes}
     assert effects == {"a": Effect.FAILOVER, "b": Effect.RESTART, "c": Effect.RESTART}

@@ -57,7 +57,7 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
 
 def test_what_was_put_aside_is_told() -> None:
     found = read_aside(Output(0, f"{BLOCK}.1798118400\n"), "/var/lib/x.damaged")
-    assert f"damaged data ({BLOCK}.1798118400) were put aside in /var/lib/x.damaged" in found.warning
+    assert f"damaged data ({BLOCK}.1798118400) was moved to /var/lib/x.damaged" in found.warning
     assert not read_aside(Output(0, ""), "/var/lib/x.damaged").warning
 
 

@@ -13,6 +13,7 @@ from holdfast.design.explain import Setting
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.spec import Finding
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Reading, State
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.runs import Past
@@ -62,7 +63,10 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
 
 def test_a_warning_is_told_once_and_makes_nobody_ill() -> None:
     design = make()
-    old = {each: Reading(State.OK, warning="your certificate ends in 12 days") for each in design.of("web")}
+    old = {
+        each: Reading(State.OK, warnings={Code.CERTIFICATE_EXPIRING: "your certificate ends in 12 days"})
+        for each in design.of("web")
+    }
     page = shown(status_lines(status_of(design, old)))
     assert page.startswith("● HEALTHY")
     assert page.endswith("\n\n  ! web@a, web@b, web@c: your certificate ends in 12 days\n")

@@ -94,7 +94,7 @@ def test_the_host_that_runs_them_says_how_they_are() -> None:
         "job clean failed at 2026-12-24 03:00 UTC on b (exit code 1)"
     )
     cut = read_single(told(jobs={"clean": failed | {"result": "cut off"}}))
-    assert (cut.state, "was cut off on b" in cut.warning) == (State.OK, True)
+    assert (cut.state, "was interrupted on b" in cut.warning) == (State.OK, True)
 
 
 def test_a_worker_that_does_not_run_is_named() -> None:
@@ -162,8 +162,8 @@ def test_late_and_overlapping_runs_are_told(monkeypatch: pytest.MonkeyPatch) -> 
     assert late["late_s"] == 7 * 60
     end = late | ended(late, "hourly", eleven) | {"result": "success", "status": "0", "host": "a"}
     assert read_single(told(jobs={"clean": end})).warning == (
-        "job clean was still at work when it was due again at 2026-12-24 10:00 UTC; "
-        "job clean began 7 min late, at 2026-12-24 09:07 UTC"
+        "job clean was still running when it was due at 2026-12-24 10:00 UTC; "
+        "job clean started 7 min late, at 2026-12-24 09:07 UTC"
     )
     well = begun(end, "hourly", datetime(2026, 12, 24, 10, 0, tzinfo=UTC))
     assert well["late_s"] == 0

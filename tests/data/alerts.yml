@@ -74,7 +74,11 @@ tests:
       - {series: 'holdfast_member_reason{member="valkey",vital="true",reason="it is stopped",remedy="start it",job="host",host="a"}', values: _x4 1x30}
       - {series: 'holdfast_member_state{member="watcher",vital="false",job="host",host="b"}', values: 0x4 2x30}
       - {series: 'holdfast_member_reason{member="watcher",vital="false",reason="it hangs",remedy="restart it",job="host",host="b"}', values: _x4 1x30}
-      - {series: 'holdfast_member_warning{member="pki",vital="false",warning="a certificate ends soon",job="host",host="b"}', values: 1x34}
+      - {series: 'holdfast_member_warning{member="pki",vital="false",code="CERTIFICATE_EXPIRING",warning="a certificate ends soon",job="host",host="b"}', values: 1x34}
+      # It has an alert of its own.
+      - {series: 'holdfast_member_warning{member="pki",vital="false",code="DISK_NEARLY_FULL",warning="any words",job="host",host="b"}', values: 1x34}
+      # From a host with an older Holdfast.
+      - {series: 'holdfast_member_warning{member="app",vital="true",warning="a job failed",job="host",host="c"}', values: 1x34}
     alert_rule_test:
       - alertname: EngineNotWell
         eval_time: 7m
@@ -91,9 +95,13 @@ tests:
       - alertname: MemberWarns
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {severity: warning, follows: "false", member: pki, host: b}
+          - exp_labels: {severity: warning, follows: "false", member: pki, host: b, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               what: "pki on b: a certificate ends soon"
+              remedy: nothing is broken yet; holdfast status shows it, too
+          - exp_labels: {severity: warning, follows: "false", member: app, host: c}
+            exp_annotations:
+              what: "app on c: a job failed"
               remedy: nothing is broken yet; holdfast status shows it, too
 
   - interval: 1m

@@ -104,7 +104,7 @@ def test_every_host_reboots_though_the_operator_is_cut_off(shop: LabCluster, mea
     boots = {shop.inside(host, *BOOT_ID) for host in shop.hosts}
     publish(shop, "libssl3t64", new, f"{KERNEL}; {after_install('sleep 20')}")
     assert "known to be exploited: openssl (CVE-2026-1)" in patch(shop, "--check")
-    assert all("security updates of libssl3t64" in each and "exploited" in each for each in warnings(shop))
+    assert all(words in each for words in ("pending for", ": libssl3t64", "exploited") for each in warnings(shop))
     with unharmed(shop, measured):
         with shop.running("patch", "-y", "--lists", str(shop.folder)) as operator:
             until(lambda: having(shop, "libssl3t64", new) or operator.poll() is not None)

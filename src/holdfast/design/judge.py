@@ -7,6 +7,7 @@ from typing import Any
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.site_state import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
+from holdfast.model.warnings import Code, by_code
 from holdfast.model.watch import Reading, State
 
 HEALTHY = "healthy"
@@ -66,6 +67,7 @@ class Status:
                     "state": reading.word,
                     "reason": reading.reason,
                     "warning": reading.warning,
+                    "warnings": {code.name: text for code, text in reading.warnings.items()},
                     "facts": dict(reading.facts),
                 }
                 for member, reading in self.members
@@ -173,6 +175,6 @@ def what_is_wrong(status: Status | None) -> str:
     return "; ".join([*status.violations, *sick[:2]]) + more or status.health
 
 
-def warned(reading: Reading, warning: str) -> Reading:
+def warned(reading: Reading, code: Code, text: str) -> Reading:
     """Return a reading with one more warning."""
-    return replace(reading, warning="; ".join(filter(None, (reading.warning, warning))))
+    return replace(reading, warnings=by_code((*reading.warnings.items(), (code, text))))

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
+from holdfast.model.warnings import Code, Warnings, by_code
+
 
 class State(StrEnum):
     """Health of a member, as far as it can be told."""
@@ -43,7 +45,7 @@ class Output:
 class Reading:
     """What an output means: health, role (leader, replica, holder, …; "" for none) and the reason in words.
 
-    ``warning``: what will go wrong unless somebody acts. It is no illness yet, so no gate waits for its end.
+    ``warnings``: what will go wrong unless somebody acts. The member is still healthy, so no gate waits for them.
     ``remedy``: what helps, where the reader can tell; a command only if it can mend just this.
     ``lasting``: it gets all of its data, which may take hours and ends by itself: no gate loses patience meanwhile.
     ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
@@ -55,12 +57,17 @@ class Reading:
     role: str = ""
     reason: str = ""
     facts: Mapping[str, str] = field(default_factory=dict)
-    warning: str = ""
+    warnings: Warnings = field(default_factory=dict)
     remedy: str = ""
     lasting: bool = False
     busy: Mapping[str, float] = field(default_factory=dict)
     available: bool = True
     timed_out: bool = False
+
+    @property
+    def warning(self) -> str:
+        """All warnings as one text, to be shown. Decide by the codes in ``warnings``, never by this."""
+        return "; ".join(self.warnings.values())
 
     @property
     def word(self) -> str:
@@ -158,8 +165,9 @@ def read_aside(output: Output, folder: str) -> Reading:
     names = output.stdout.split()
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
-    what = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) were put aside in {folder}"
-    return Reading(State.OK, warning=f"{what}; it runs with the rest. Remove that folder" if names else "")
+    what = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) was moved to {folder}"
+    text = f"{what}, and the service runs without it. Delete that folder to clear this warning"
+    return Reading(State.OK, warnings={Code.DATA_QUARANTINED: text} if names else {})
 
 
 def worst(readings: tuple[Reading, ...]) -> Reading:
@@ -167,10 +175,10 @@ def worst(readings: tuple[Reading, ...]) -> Reading:
     chosen = max(readings, key=lambda reading: SEVERITY.index(reading.state))
     role = next((reading.role for reading in readings if reading.role), "")
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
-    warning = "; ".join(reading.warning for reading in readings if reading.warning)
+    warnings = by_code(each for reading in readings for each in reading.warnings.items())
     busy = {what: seconds for reading in readings for what, seconds in reading.busy.items()}
     timed_out = any(reading.timed_out for reading in readings)
-    return replace(chosen, role=role, facts=facts, warning=warning, busy=busy, timed_out=timed_out)
+    return replace(chosen, role=role, facts=facts, warnings=warnings, busy=busy, timed_out=timed_out)
 
 
 def state_fault(place: str, note: Mapping[str, Any]) -> str:

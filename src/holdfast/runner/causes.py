@@ -6,8 +6,10 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.design.design import Design
+from holdfast.design.judge import warned
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Reading, State
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, each_host, probes_of
@@ -276,6 +278,5 @@ def _warned_of(
         if reading.state is State.OK:
             own = [each for each in closed if not each.refused and member in owners(design, each)]
             if own and before[member].state is State.OK:
-                warning = "; ".join(filter(None, (reading.warning, *in_words(own))))
-                found[member] = replace(reading, warning=warning)
+                found[member] = warned(reading, Code.PORT_UNREACHABLE, "; ".join(in_words(own)))
     return found

@@ -10,6 +10,7 @@ from holdfast.design.judge import UNREACHABLE, warned
 from holdfast.model.backup import Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
+from holdfast.model.warnings import Code
 from holdfast.model.watch import PATIENCE, SEVERITY, Output, Probe, Reading, State, reading_of, worst
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
@@ -17,7 +18,7 @@ from holdfast.runner.manifest import is_on_servers, to_look
 from holdfast.runner.plan import HostState
 from holdfast.wire.base import Wire, WireError
 
-OUTDATED = "an older version runs than is installed: holdfast apply restarts it, one member at a time"
+OUTDATED = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
 UNCHECKED = "an earlier version of Holdfast unpacked its release: holdfast apply checks the files"
 
 T = TypeVar("T")
@@ -142,7 +143,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
         found = readings_of(design, members, answer["probes"])
         for member, own in units.items():
             if own.keys() & answer["outdated"].keys():
-                found[member] = warned(found[member], OUTDATED)
+                found[member] = warned(found[member], Code.RESTART_NEEDED, OUTDATED)
             idle = [name for name in own if name in answer["idle"]]
             if idle and found[member].state is State.OK:
                 # No customer may have noticed yet: a timer, for instance.
@@ -160,7 +161,7 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
 def with_release(reading: Reading, path: str, state: Data) -> Reading:
     """Return a reading with what a server says of the files of a release: no probe opens them all."""
     if state.get("unchecked"):
-        return reading if UNCHECKED in reading.warning else warned(reading, UNCHECKED)
+        return replace(reading, warnings={**reading.warnings, Code.RELEASE_UNVERIFIED: UNCHECKED})
     if not state.get("live"):
         return reading
     reason = "; ".join(filter(None, (f"{path} is not as it was released ({state['why']})", reading.reason)))

@@ -1,5 +1,6 @@
 """What the answer of its probe means."""
 
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State
 
 _REMEDY = "check announce in the cluster file, and its key; then holdfast apply"
@@ -17,5 +18,6 @@ def read_hook(output: Output) -> Reading:
     if "dry-run" not in facts:
         return Reading(State.STARTING, reason="its first dry run has not ended")
     if why := facts["dry-run"]:
-        return Reading(State.OK, warning=f"customers would not follow, the dry run failed: {why}", remedy=_REMEDY)
+        text = f"the dry run failed, so traffic would not follow a failover: {why}"
+        return Reading(State.OK, warnings={Code.ANNOUNCE_DRY_RUN_FAILED: text}, remedy=_REMEDY)
     return Reading(State.OK)

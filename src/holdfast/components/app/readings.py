@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from holdfast.model.warnings import Code, Warned, by_code
 from holdfast.model.watch import Output, Reading, State
 
 _LINE_MAX = 200
@@ -73,9 +74,9 @@ def read_single(output: Output) -> Reading:
         return Reading(State.DEGRADED, reason=why)
     if not found["here"]:
         return Reading(State.OK)
-    wrong, warning = "; ".join(_idle(found["units"])), "; ".join(_ends(found["jobs"]))
+    wrong, warnings = "; ".join(_idle(found["units"])), by_code(_job_warnings(found["jobs"]))
     busy = {f"job {name}": float(limit_s) for name, limit_s in found.get("busy", {}).items()}
-    return Reading(State.DEGRADED if wrong else State.OK, role="workers", reason=wrong, warning=warning, busy=busy)
+    return Reading(State.DEGRADED if wrong else State.OK, role="workers", reason=wrong, warnings=warnings, busy=busy)
 
 
 def _idle(units: list[dict[str, str]]) -> Iterator[str]:
@@ -90,21 +91,25 @@ def _idle(units: list[dict[str, str]]) -> Iterator[str]:
             yield f"{each['Id']} does not run ({each['SubState']})"
 
 
-def _ends(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
+def _job_warnings(jobs: Mapping[str, Mapping[str, Any]]) -> Iterator[Warned]:
     """Yield what did not go well with jobs the last time."""
     for name, last in jobs.items():
         if last.get("result") == "cut off":
-            yield f"job {name} was cut off on {last['host']}; it runs again when it is due"
+            yield Code.JOB_INTERRUPTED, f"job {name} was interrupted on {last['host']}; it runs again when it is due"
             continue
         if last.get("result") == "stopped":
-            yield f"job {name} was cut off on {last['host']} by a restart; it runs again at once"
+            yield (
+                Code.JOB_INTERRUPTED,
+                f"job {name} was interrupted on {last['host']} by a restart; it runs again at once",
+            )
             continue
         if last.get("ended") and (last["result"] != "success" or last["status"] not in ("", "0")):
-            yield f"job {name} failed at {_moment(last['began'])} on {last['host']} (exit code {last['status']})"
+            failed = f"job {name} failed at {_moment(last['began'])} on {last['host']}"
+            yield Code.JOB_FAILED, f"{failed} (exit code {last['status']})"
         if last.get("left_out"):
-            yield f"job {name} was still at work when it was due again at {_moment(last['left_out'])}"
-        if int(last.get("late_s", 0)) >= _LATE_S:
-            yield f"job {name} began {int(last['late_s']) // 60} min late, at {_moment(last['began'])}"
+            yield Code.JOB_OVERRAN, f"job {name} was still running when it was due at {_moment(last['left_out'])}"
+        if (late_s := int(last.get("late_s", 0))) >= _LATE_S:
+            yield Code.JOB_DELAYED, f"job {name} started {late_s // 60} min late, at {_moment(last['began'])}"
 
 
 def _moment(text: str) -> str:

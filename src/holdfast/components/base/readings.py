@@ -1,5 +1,6 @@
 """What the answers of its probes mean."""
 
+from holdfast.model.warnings import Code, by_code
 from holdfast.model.watch import Output, Reading, State
 
 DISK_SCARCE_PERCENT = 90
@@ -8,7 +9,7 @@ DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
 _MAKE_ROOM = "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
 PASSWORDS = (
-    "SSH takes passwords, which strangers can guess: write PasswordAuthentication no into "
+    "SSH accepts passwords, which attackers can guess: write PasswordAuthentication no into "
     "/etc/ssh/sshd_config.d/10-keys.conf, then systemctl reload ssh"
 )
 # chronyd does not correct the clock of a container: the machine that carries it does.
@@ -24,12 +25,12 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    scarce = [_disk_in_words(each) for each in _disks(facts) if _is_scarce(each)]
-    weak = [PASSWORDS] if facts.get("ssh passwords") == "yes" else []
+    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in _disks(facts) if _is_scarce(each)]
+    weak = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
     full = [_disk_in_words(each) for each in _disks(facts) if _is_full(each)]
     if broken := [each for each in (_units(facts), _clock(facts), *full) if each]:
         return Reading(State.DEGRADED, reason="; ".join(broken), facts=facts, remedy=_MAKE_ROOM if full else "")
-    return Reading(State.OK, "", _CARRIED if _in_container(facts) else "", facts, warning="; ".join([*scarce, *weak]))
+    return Reading(State.OK, "", _CARRIED if _in_container(facts) else "", facts, by_code([*scarce, *weak]))
 
 
 def _units(facts: dict[str, str]) -> str:

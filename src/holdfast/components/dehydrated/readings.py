@@ -1,5 +1,6 @@
 """What the answers of its probes mean."""
 
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State
 
 _AGAIN = "it is tried again every hour; systemctl start edge-acme on that host does so now"
@@ -13,5 +14,6 @@ def read_public(output: Output) -> Reading:
     own, why = lines[:1] == ["own"], "; ".join(line.strip() for line in lines if line != "own")
     if not own and not why:
         return Reading(State.OK)
-    what = "visitors' browsers do not know the certificate yet" if own else "the public certificate was not renewed"
-    return Reading(State.OK, warning=f"{what}: {why or 'it was not asked for yet'}", remedy=_AGAIN)
+    what = "browsers do not trust the certificate yet" if own else "the public certificate was not renewed"
+    text = f"{what}: {why or 'a public one has not been requested yet'}"
+    return Reading(State.OK, warnings={Code.CERTIFICATE_NOT_ISSUED: text}, remedy=_AGAIN)

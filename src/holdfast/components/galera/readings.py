@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.warnings import Code, Warned, by_code
 from holdfast.model.watch import Output, Reading, State, object_in
 
 # `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
@@ -64,22 +65,28 @@ def read_archive(output: Output) -> Reading:
     facts = {name: str(note[name]) for name in ("newest_backup", "given", "opened") if name in note}
     if proofs:
         facts["proven"] = str(max(each.get("proven", 0) for each in proofs))
-    return Reading(State.OK, facts=facts, warning="; ".join(_wrong(note, float(found["now"]))))
+    return Reading(State.OK, facts=facts, warnings=by_code(_wrong(note, float(found["now"]))))
 
 
-def _wrong(note: Mapping[str, Any], now: float) -> Iterator[str]:
+def _wrong(note: Mapping[str, Any], now: float) -> Iterator[Warned]:
     if "at" in note and now - note["at"] > SILENT_S:
-        yield f"nobody has looked after the log of the database since {_words(note['at'])}"
+        yield Code.BACKUP_TIMER_STALLED, f"nobody has looked after the log of the database since {_words(note['at'])}"
     for place, each in note.get("places", {}).items():
         if each["why"] and now - each.get("since", now) > LATE_S:
-            yield f"{place} does not take the log of the database since {_words(each['since'])}: {each['why']}"
+            yield (
+                Code.ARCHIVING_FAILING,
+                f"{place} does not take the log of the database since {_words(each['since'])}: {each['why']}",
+            )
         elif each["backup"] and now - each["backup"] > OLD_S:
-            yield f"the newest backup on {place} is of {_words(each['backup'])}"
+            yield Code.BACKUP_OVERDUE, f"the newest backup on {place} is of {_words(each['backup'])}"
     for place, why in note.get("backup", {}).get("wrong", {}).items():
-        yield f"no backup could be made on {place}: {why}"
+        yield Code.BACKUP_FAILED, f"no backup could be made on {place}: {why}"
     for place, each in note.get("proofs", {}).items():
         if each["why"]:
-            yield f"the backup on {place} could not be restored at {_words(each['at'])}: {each['why']}"
+            yield (
+                Code.RESTORE_TEST_FAILED,
+                f"the backup on {place} could not be restored at {_words(each['at'])}: {each['why']}",
+            )
 
 
 def _words(seconds: float) -> str:

@@ -3,11 +3,12 @@
 import json
 from typing import Any
 
+from holdfast.model.warnings import Code, Warnings
 from holdfast.model.watch import Output, Reading, State
 
 # So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
 MAJORITY = 2
-PAUSED = "no copy gets the files that it missed until a change of hosts is finished: run holdfast apply"
+PAUSED = "healing is paused until the change of hosts is finished: run holdfast apply"
 # So long the folder is not called healthy after an unclean stop; a longer scrub must not hold up repairs.
 SCRUB_WAIT_S = 180
 SCRUB_OVERDUE_S = 2 * 24 * 3600
@@ -38,28 +39,32 @@ def read_folder(output: Output, own: str) -> Reading:
         why = paused or f"{waiting} files are being copied to a server that was away"
         return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
     if far:
-        missing = f"the copy on {far[0]} is out of reach: without one more, nobody can read or write files"
-        return Reading(State.OK, facts=facts, warning=missing)
+        missing = f"the brick on {far[0]} is unreachable: if one more fails, no file can be read or written"
+        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing})
     if last.get("differing"):
         why = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
         remedy = f"delete or restore them, then: holdfast exec {own} -- systemctl start {SCRUB_UNIT}"
         return Reading(State.DEGRADED, reason=why, facts=facts, remedy=remedy)
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
         return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
-    return Reading(State.OK, facts=facts, warning=paused or _durability_warning(answer) or _scrub_warning(due, last))
+    warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
+    return Reading(State.OK, facts=facts, warnings=warnings)
 
 
-def _durability_warning(answer: dict[str, Any]) -> str:
+def _durability_warning(answer: dict[str, Any]) -> Warnings:
     if answer.get("file_system", "ext4") != "ext4":
-        return "its copy is not on ext4: a power cut of all servers can lose the uploads of the last 35 s"
-    return "" if answer.get("synchronous", True) else "its copy is not written synchronously: run holdfast apply"
+        text = "its brick is not on ext4: a power cut of all servers can lose the uploads of the last 35 s"
+        return {Code.BRICK_NOT_DURABLE: text}
+    text = "its brick is not written synchronously: run holdfast apply"
+    return {} if answer.get("synchronous", True) else {Code.BRICK_NOT_DURABLE: text}
 
 
-def _scrub_warning(due: dict[str, Any], last: dict[str, Any]) -> str:
+def _scrub_warning(due: dict[str, Any], last: dict[str, Any]) -> Warnings:
     if due.get("cause") == "unclean stop":
-        return COMPARING
+        return {Code.SCRUB_RUNNING: COMPARING}
     if due.get("for_s", 0) > SCRUB_OVERDUE_S:
-        return f"the weekly scrub of the copies is overdue: see journalctl -u {SCRUB_UNIT}"
+        return {Code.SCRUB_OVERDUE: f"the weekly scrub is overdue: see journalctl -u {SCRUB_UNIT}"}
     if last.get("healed") and last["cause"] == "routine":
-        return f"the last scrub healed {last['healed']} files that differed without a crash: check the disks"
-    return ""
+        text = f"the last scrub healed {last['healed']} files that differed without a crash: check the disks"
+        return {Code.SCRUB_FOUND_DAMAGE: text}
+    return {}

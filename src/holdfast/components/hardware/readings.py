@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from holdfast.model.warnings import Code, Warnings, by_code
 from holdfast.model.watch import Output, Reading, State
 
 Device = Mapping[str, Any]
@@ -34,33 +35,32 @@ def read_report(output: Output) -> Reading:
         return Reading(State.UNKNOWN, reason=f"no report: {output.stderr.strip() or 'no answer'}", remedy=_JOURNAL)
     virtualization, *rest = output.stdout.splitlines()
     if virtualization != "none":
-        return _unavailable(f"this host is a guest ({virtualization})", {})
+        return _unavailable(f"this host is a guest ({virtualization})", {}, {})
     report = json.loads(rest[1])
     if (age_s := int(rest[0]) - report["at_s"]) > STALE_S:
         return Reading(State.UNKNOWN, reason=f"the last report is {age_s / 60:.0f} minutes old", remedy=_JOURNAL)
     return _judged(report["devices"], report["disks_gone"])
 
 
-def _unavailable(why: str, facts: Mapping[str, str], warning: str = "") -> Reading:
-    return Reading(State.OK, "", f"not available here: {why}", facts, warning, available=False)
+def _unavailable(why: str, facts: Mapping[str, str], warnings: Warnings) -> Reading:
+    return Reading(State.OK, "", f"not available here: {why}", facts, warnings, available=False)
 
 
 def _judged(devices: Sequence[Device], disks_gone: int) -> Reading:
     facts = {name: text for each in devices for name, text in _facts(each)}
-    warnings = [_sentence(each, words) for each in devices if (words := list(_warnings(each)))]
-    if disks_gone:
-        warnings.append(f"{disks_gone} of last week's disks can no longer be read")
-    warning = "; ".join(warnings)
+    failing = [(Code.DEVICE_FAILING, _sentence(each, words)) for each in devices if (words := list(_symptoms(each)))]
+    missing = [(Code.DISK_MISSING, f"{disks_gone} of last week's disks can no longer be read")] if disks_gone else []
+    warnings = by_code([*failing, *missing])
     if failures := [_sentence(each, each["failures"]) for each in devices if each["failures"]]:
-        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warning, _REPLACE)
+        return Reading(State.DEGRADED, "", "; ".join(failures), facts, warnings, _REPLACE)
     read = {each["kind"] for each in devices if not each["unreadable"]}
     if "disk" not in read:
-        return _unavailable("no disk gives SMART data", facts, warning)
+        return _unavailable("no disk gives SMART data", facts, warnings)
     unseen = [kind for kind in EXPECTED if kind not in read] + [_name(each) for each in devices if each["unreadable"]]
-    return Reading(State.OK, "", f"not available here: {', '.join(unseen)}" if unseen else "", facts, warning)
+    return Reading(State.OK, "", f"not available here: {', '.join(unseen)}" if unseen else "", facts, warnings)
 
 
-def _warnings(device: Device) -> Iterator[str]:
+def _symptoms(device: Device) -> Iterator[str]:
     gauges, days_left = device["gauges"], device["days_left"]
     for name, count in device["counters"].items():
         if device["growth"][name] > TOLERATED.get(name, 0):

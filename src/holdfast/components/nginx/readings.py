@@ -3,6 +3,7 @@
 import re
 from datetime import datetime
 
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State
 
 _ACTIVE = re.compile(r"Active connections: (\d+)")
@@ -35,7 +36,8 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     if days < 0:
         reason = f"the certificate has expired, browsers refuse it: {remedy}"
         return Reading(State.DEGRADED, reason=reason, facts=facts)
-    soon = f"the certificate that browsers see ends in {days} days: {remedy}"
+    soon = f"the certificate that browsers see expires in {days} days: {remedy}"
     if users_own:
         facts["days until the certificate that browsers see ends"] = str(days)
-    return Reading(State.OK, facts=facts, warning=soon if days < (WARN_USER_DAYS if users_own else WARN_DAYS) else "")
+    expiring = days < (WARN_USER_DAYS if users_own else WARN_DAYS)
+    return Reading(State.OK, facts=facts, warnings={Code.CERTIFICATE_EXPIRING: soon} if expiring else {})

@@ -4,13 +4,17 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holdfast.model.warnings import Code, Warned, by_code
 from holdfast.model.watch import Output, Reading, State
 
 DAY_S = 86400
 # The timer fetches apt's lists four times a day.
 STALE_DAYS = 2
 _NAMED = 3
-_KINDS = {"exploited": "known to be exploited", "remote": "reachable over the network"}
+_KINDS = {
+    "exploited": (Code.VULNERABILITY_EXPLOITED, "known to be exploited"),
+    "remote": (Code.VULNERABILITY_REMOTE, "exploitable over the network"),
+}
 
 
 def read_patching(output: Output) -> Reading:
@@ -29,10 +33,12 @@ def read_patching(output: Output) -> Reading:
         why = f"patching has stopped here: {failure or 'it is being tried again'}"
         return Reading(State.DEGRADED, reason=why, facts=facts, remedy=result.get("remedy", ""))
     if phase != "done":
-        return Reading(State.OK, facts=facts, warning=f"this host is being patched ({phase})")
-    missed = [f"the scheduled patch did not happen: {failure}"] if failure and result["scheduled"] else []
-    warning = "; ".join([*missed, *(_warnings(found, now_s) if found else ())])
-    return Reading(State.OK, "", "" if found else "it has not looked for updates yet", facts, warning)
+        return Reading(
+            State.OK, facts=facts, warnings={Code.PATCH_IN_PROGRESS: f"this host is being patched ({phase})"}
+        )
+    missed = f"the scheduled patch did not happen: {failure}" if failure and result["scheduled"] else ""
+    warnings = by_code([(Code.PATCH_MISSED, missed), *(_warnings(found, now_s) if found else ())])
+    return Reading(State.OK, "", "" if found else "it has not looked for updates yet", facts, warnings)
 
 
 def _figures(found: Mapping[str, Any], now_s: int) -> dict[str, int]:
@@ -44,17 +50,19 @@ def _days_open(found: Mapping[str, Any], now_s: int) -> int:
     return max(0, int(now_s - min(found["since_s"].values(), default=now_s)) // DAY_S)
 
 
-def _warnings(found: Mapping[str, Any], now_s: int) -> Iterator[str]:
+def _warnings(found: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
     if (days := int(now_s - found["fetched_s"]) // DAY_S) >= STALE_DAYS:
-        yield f"which updates there are has been unknown for {days} days: holdfast patch --check says why"
+        yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast patch --check says why"
     if found["since_s"]:
         days = _days_open(found, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")
-        yield f"open for {age}: security updates of {_some(sorted(found['since_s']))} (holdfast patch installs them)"
-    for kind, words in _KINDS.items():
-        if holes := {source: each for source, each in found["holes"].items() if each[kind]}:
-            names = [f"{name} in {source}" for source, each in holes.items() for name in each[kind]]
-            yield f"open and {words}, as of {min(each['as_of'] for each in holes.values())}: {_some(names)}"
+        what = f"security updates pending for {age}: {_some(sorted(found['since_s']))}"
+        yield Code.SECURITY_UPDATES_PENDING, f"{what} (holdfast patch installs them)"
+    for kind, (code, words) in _KINDS.items():
+        if affected := {source: each for source, each in found["holes"].items() if each[kind]}:
+            names = [f"{name} in {source}" for source, each in affected.items() for name in each[kind]]
+            as_of = min(each["as_of"] for each in affected.values())
+            yield code, f"vulnerabilities {words}, as of {as_of}: {_some(names)}"
 
 
 def _some(names: list[str]) -> str:

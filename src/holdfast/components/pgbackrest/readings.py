@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State, state_fault
 
 # A repository that was away for a moment gets what it missed within half a minute.
@@ -41,12 +42,13 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     facts |= {f"{key} of {database}": since for (database, _, key), since in done if key in ("copy", "given")}
     if proofs:
         facts["proven"] = str(max(each.get("proven", 0) for _, each in proofs))
+    first = not wrong and "upkeep state" in found and not (newest and all(newest))
     return Reading(
         State.DEGRADED if wrong else State.OK,
         reason="; ".join(wrong),
         facts=facts,
         # Nobody waits for the first one: it may take hours.
-        warning="" if wrong or "upkeep state" not in found or (newest and all(newest)) else "there is no backup yet",
+        warnings={Code.NO_BACKUP_YET: "there is no backup yet"} if first else {},
     )
 
 

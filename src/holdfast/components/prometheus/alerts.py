@@ -2,14 +2,16 @@
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart, Limit
+from holdfast.model.warnings import Code
 
 _DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs"}}'
 _FREE, _SIZE = _DISKS.format("avail"), _DISKS.format("size")
 
 
-def _says(figure: str, label: str) -> str:
-    """Return what puts a member's own words into a sentence, as `holdfast status` shows them."""
-    query = f'printf "holdfast_member_{figure}{{host=%q,member=%q}}" $labels.host $labels.member'
+def _says(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -> str:
+    """Return a template for a member's own words. As a label of the alert, each change of them would restart it."""
+    matchers, values = ",".join(f"{key}=%q" for key in keys), " ".join(f"$labels.{key}" for key in keys)
+    query = f'printf "holdfast_member_{metric}{{{matchers}}}" {values}'
     return f'{{{{ with query ({query}) }}}}{{{{ . | first | label "{label}" }}}}{{{{ end }}}}'
 
 
@@ -21,6 +23,16 @@ DIED_LATELY = "HostDiedLately"
 _PATCHED = 'holdfast_member_fact{fact="being patched"}'
 _IN_ITS_TURN = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
 _PATCH = "holdfast patch; holdfast status names the packages"
+# Warnings that do not raise the general alert, with the alert that each has instead.
+OWN_ALERTS = {
+    Code.DISK_NEARLY_FULL: "DiskNearlyFull",
+    Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
+    Code.VULNERABILITY_EXPLOITED: "ExploitedHoleOpen",
+    Code.VULNERABILITY_REMOTE: "RemoteHoleOpen",
+    # It is the owner's choice and does not get worse.
+    Code.SSH_PASSWORD_LOGIN: "",
+}
+_EXEMPT = "|".join(code.name for code in OWN_ALERTS)
 
 OF_HOSTS = (
     Alert(
@@ -59,9 +71,8 @@ OF_HOSTS = (
     ),
     Alert(
         "MemberWarns",
-        # (Disks and open updates have alerts of their own.)
-        'max by (host, member) (holdfast_member_warning{warning!~"the disk of .*|SSH takes .*|open .*"}) == 1',
-        f"{_WHO}: {_says('warning', 'warning')}",
+        f'max by (host, member, code) (holdfast_member_warning{{code!~"{_EXEMPT}"}}) == 1',
+        f"{_WHO}: {_says('warning', 'warning', ('host', 'member', 'code'))}",
         "nothing is broken yet; holdfast status shows it, too",
         for_s=900,
     ),

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.warnings import Code, Warned, by_code
 from holdfast.model.watch import Output, Reading, State, state_fault
 
 # Made once an hour; a large one takes its time.
@@ -35,7 +36,7 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
         State.DEGRADED if wrong else State.OK,
         reason="; ".join(wrong),
         facts=facts,
-        warning="; ".join(_soon(answer, saves and not wrong and not newest)),
+        warnings=by_code(_soon(answer, saves and not wrong and not newest)),
     )
 
 
@@ -55,14 +56,17 @@ def _words(seconds: float) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[str]:
+def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
     if first:
         # Nobody waits for it: it may take hours.
-        yield "no files were saved yet"
+        yield Code.NO_BACKUP_YET, "no files were saved yet"
     if number := answer.get("damaged"):
         yield (
-            f"{number} damaged files of the backups kept here were put aside in {DAMAGED}; new backups are whole. "
-            "Remove that folder when you have seen it"
+            Code.DATA_QUARANTINED,
+            (
+                f"{number} damaged files of the backups kept here were moved to {DAMAGED}; new backups are intact. "
+                "Remove that folder when you have seen it"
+            ),
         )
 
 

@@ -1,5 +1,6 @@
 """What the answer of its probe means."""
 
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State
 
 
@@ -10,4 +11,4 @@ def read_mirror(output: Output) -> Reading:
     server, mirror, *failure = output.stdout.splitlines()
     if {server, mirror} != {"active"}:
         return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")
-    return Reading(State.OK, warning=f"files do not follow: {failure[0]}" if failure else "")
+    return Reading(State.OK, warnings={Code.MIRROR_FAILING: f"mirroring fails: {failure[0]}"} if failure else {})

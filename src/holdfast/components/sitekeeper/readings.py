@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from holdfast.host import records
 from holdfast.model import site_state
 from holdfast.model.site_state import SiteView
+from holdfast.model.warnings import Code
 from holdfast.model.watch import Output, Reading, State
 
 # A heartbeat is written, read and passed on once a second each; more than this is lag.
@@ -46,8 +47,8 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
         remedy = f"if the other site is off: holdfast site switch {site} --lost OTHER"
         return Reading(State.DEGRADED, reason=reason, facts=facts, remedy=remedy)
     # Only a warning: the site in charge must stay changeable without the other one.
-    warning = late and f"the standby site is not ready: {late}"
-    return Reading(State.OK, "active host" if own else "standby host", facts=facts, warning=warning)
+    warnings = {Code.STANDBY_SITE_NOT_READY: f"the standby site is not ready: {late}"} if late else {}
+    return Reading(State.OK, "active host" if own else "standby host", facts=facts, warnings=warnings)
 
 
 def _lag(view: SiteView, standby: Layers) -> Iterator[tuple[str, str]]:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from holdfast.model.warnings import Code, by_code
 from holdfast.model.watch import Output, Reading, State
 
 PRIMARY, REPLICA, WATCHER = "primary", "replica", "sentinel"
@@ -28,17 +29,18 @@ def _read_primary(facts: dict[str, str]) -> Reading:
     kept["accepts_writes"] = "no" if good == "0" else "yes"
     if good == "0":
         return Reading(State.DEGRADED, PRIMARY, "no replica follows: it refuses writes until one does", kept)
-    return Reading(State.OK, PRIMARY, facts=kept, warning=_forgetful(facts) or _full(facts))
+    warnings = by_code([(Code.CACHE_EVICTED_QUEUE, _evicted(facts)), (Code.CACHE_NEARLY_FULL, _full(facts))])
+    return Reading(State.OK, PRIMARY, facts=kept, warnings=warnings)
 
 
-def _forgetful(facts: dict[str, str]) -> str:
+def _evicted(facts: dict[str, str]) -> str:
     """Say that jobs may be gone: it drops any key, has done so, and somebody queues jobs there."""
     dropped = int(facts.get("evicted_keys", "0"))
     queues = any(f"cmdstat_{command}" in facts for command in _QUEUING)
     if not dropped or not queues or not facts.get("maxmemory_policy", "").startswith("allkeys"):
         return ""
     return (
-        f"it was full and dropped {dropped} keys, also such that never expire, and a queue is kept there: jobs "
+        f"it ran out of memory and evicted {dropped} keys, including keys without expiry. It holds a queue, so jobs "
         "may be lost. Give the queue a cache of its own, with eviction: noeviction"
     )
 
@@ -48,7 +50,7 @@ def _full(facts: dict[str, str]) -> str:
     limit, used = int(facts.get("maxmemory", "0")), int(facts.get("used_memory", "0"))
     if facts.get("maxmemory_policy") != "noeviction" or used < limit * _NEARLY_FULL or not limit:
         return ""
-    return f"{used / limit:.0%} of its memory is in use, and it drops nothing: full, it refuses writes (maxmemory)"
+    return f"{used / limit:.0%} of maxmemory is in use and eviction is off: once full, it refuses writes"
 
 
 def _read_replica(facts: dict[str, str]) -> Reading:

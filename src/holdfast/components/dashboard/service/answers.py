@@ -34,7 +34,9 @@ def members(sources: Sources, _words: Words) -> Data:
     for name in ("role", "reason", "warning"):
         for labels, _ in sources.figures(f"holdfast_member_{name}"):
             if own := found.get((labels["member"], labels["host"])):
-                own |= {name: labels[name], "remedy": labels.get("remedy", "")}
+                # A member has one series for each of its warnings.
+                text = f"{own[name]}; {labels[name]}" if name == "warning" and name in own else labels[name]
+                own |= {name: text, "remedy": labels.get("remedy", "")}
     answering = {labels["host"] for labels, up in sources.figures('up{job="host"}') if up}
     zones = sources.settings["hosts"].items()
     hosts = [{"name": name, "zone": zone, "answers": name in answering} for name, zone in zones]

@@ -29,8 +29,8 @@ def figures(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator
             yield line("role", own | {"role": reading.role})
         if reading.state is not State.OK:
             yield line("reason", own | {"reason": reading.reason or reading.state.value, "remedy": reading.remedy})
-        if reading.warning:
-            yield line("warning", own | {"warning": reading.warning})
+        for code, text in reading.warnings.items():
+            yield line("warning", own | {"code": code.name, "warning": text})
         for name, fact in reading.facts.items():
             if NUMBER.fullmatch(fact):
                 yield line("fact", own | {"fact": name}, fact)

@@ -92,14 +92,14 @@
     },
     {
      "alert": "MemberWarns",
-     "expr": "max by (host, member) (holdfast_member_warning{warning!~\"the disk of .*|SSH takes .*|open .*\"}) == 1",
+     "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|VULNERABILITY_REMOTE|SSH_PASSWORD_LOGIN\"}) == 1",
      "for": "900s",
      "labels": {
       "severity": "warning",
       "follows": "false"
      },
      "annotations": {
-      "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"warning\" }}{{ end }}",
+      "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "nothing is broken yet; holdfast status shows it, too"
      }
     },

@@ -1,0 +1,68 @@
+"""The codes of warnings. Programs and alert rules go by the code, so the text is free to change."""
+
+from collections.abc import Iterable, Mapping
+from enum import Enum, unique
+
+
+@unique
+class Code(Enum):
+    """A member's name is the code that users see and route by: never rename one. Its value says what it means."""
+
+    DISK_NEARLY_FULL = "a disk is running out of space or inodes"
+    SSH_PASSWORD_LOGIN = "sshd accepts passwords"  # noqa: S105
+    PORT_UNREACHABLE = "a host cannot reach a port that it needs on another host"
+    DEVICE_FAILING = "a disk, memory module, sensor, network card or clock shows early signs of failure"
+    DISK_MISSING = "a disk that was there last week can no longer be read"
+
+    RESTART_NEEDED = "a service runs an older version than the one installed"
+    PATCH_IN_PROGRESS = "the host is being patched"
+    PATCH_MISSED = "the scheduled patch run did not take place"
+    PACKAGE_LISTS_STALE = "apt's package lists are too old to tell which updates are pending"
+    SECURITY_UPDATES_PENDING = "security updates are available and not installed"
+    VULNERABILITY_EXPLOITED = "an installed package has a vulnerability that is known to be exploited"
+    VULNERABILITY_REMOTE = "an installed package has a vulnerability that can be exploited over the network"
+
+    CERTIFICATE_EXPIRING = "the certificate that browsers see expires soon"
+    CERTIFICATE_NOT_ISSUED = "the public certificate could not be obtained or renewed"
+    ANNOUNCE_DRY_RUN_FAILED = "the hook that directs traffic to a host failed its dry run"
+
+    RELEASE_UNVERIFIED = "the files of a release have not been checked against a manifest"
+    JOB_FAILED = "the last run of a scheduled job failed"
+    JOB_INTERRUPTED = "the last run of a scheduled job was interrupted"
+    JOB_OVERRAN = "a scheduled job was still running when it was due again"
+    JOB_DELAYED = "a scheduled job started late"
+
+    CACHE_NEARLY_FULL = "a cache that evicts nothing is about to refuse writes"
+    CACHE_EVICTED_QUEUE = "a cache that holds a job queue has evicted keys"
+
+    BRICK_UNREACHABLE = "a brick of the shared folder is unreachable; one more failure loses the quorum"
+    BRICK_NOT_DURABLE = "a brick may lose acknowledged writes in a power cut"
+    HEAL_PAUSED = "the shared folder does not heal until a change of hosts is finished"
+    SCRUB_RUNNING = "the bricks are being compared after an unclean stop"
+    SCRUB_OVERDUE = "the weekly scrub of the bricks has not run"
+    SCRUB_FOUND_DAMAGE = "a scrub healed files that differed although no server had crashed"
+
+    STANDBY_SITE_NOT_READY = "the standby site is silent, lagging or not replicating"
+    MIRROR_FAILING = "files are not being mirrored to the standby site"
+
+    NO_BACKUP_YET = "the first backup has not finished"
+    BACKUP_FAILED = "the last attempt to make a backup failed"
+    BACKUP_OVERDUE = "the newest backup is too old"
+    BACKUP_TIMER_STALLED = "the program that makes backups has not run for too long"
+    ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
+    RESTORE_TEST_FAILED = "a backup failed its restore test"
+    DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"
+
+
+# One warning: its code, and a sentence for a person.
+Warned = tuple[Code, str]
+Warnings = Mapping[Code, str]
+
+
+def by_code(warnings: Iterable[Warned]) -> Warnings:
+    """Return the texts by code. Several of one code are joined, and an empty text is no warning."""
+    texts: dict[Code, list[str]] = {}
+    for code, text in warnings:
+        if text:
+            texts.setdefault(code, []).append(text)
+    return {code: "; ".join(each) for code, each in texts.items()}
