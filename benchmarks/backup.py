@@ -18,7 +18,7 @@ from statistics import median
 from benchmarks import page
 from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, run, say
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.front import Front
+from holdfast.drills.clients.customers import Front
 from holdfast.drills.history import Kind
 from holdfast.lab.lab import lab_obstacle
 from holdfast.wire.http import HttpDoor

@@ -21,7 +21,7 @@ from benchmarks.plan import HOLDFAST, CommandError, cluster, run, say, status_of
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_of
 from holdfast.lab.lab import lab_obstacle
-from holdfast.views.looks import LEADING_ROLES
+from holdfast.views.symbols import LEADING_ROLES
 
 TITLE = "PostgreSQL and Galera side by side"
 SPEC = """\

@@ -47,7 +47,7 @@ RIGHT = {
     "machine-slow-disk": r"disk .* slow",
     "nginx-config": r"refuses its new configuration",
     "nginx-logs-full": r"disk .* is full|log",
-    "nginx-workers-hang": r"nginx|front door",
+    "nginx-workers-hang": r"nginx|edge",
     "pgbackrest-away": r"backup|storage",
     "postgres-backend-kill": r"session of PostgreSQL .* was killed",
     "postgres-patroni-hang": r"[Pp]atroni .* (hang|does not answer|stands still)",

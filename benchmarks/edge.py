@@ -24,11 +24,11 @@ from benchmarks import page
 from benchmarks.plan import CommandError, cluster, say, status_of
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_of
-from holdfast.drills.numbers import percentile
+from holdfast.drills.statistics import percentile
 from holdfast.lab.lab import lab_obstacle
 
 MACHINES = 3
-PATIENCE_S = 20.0
+TIMEOUT_S = 20.0
 OFF_AT, ON_AT = 0.3, 0.5
 # Its part of all requests after its return is counted in pieces of this length, and for so many of them.
 SHARE_S, SHARES = 3, 6
@@ -70,7 +70,7 @@ class Client:
     async def get(self) -> str:
         """Ask once; return what was wrong."""
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 reader, writer = await self._connection()
                 writer.write(f"GET {self.path} HTTP/1.1\r\nHost: {self.address}\r\n\r\n".encode())
                 status, length, stays = head(await reader.readuntil(b"\r\n\r\n"))

@@ -19,7 +19,7 @@ from statistics import median
 from typing import Any
 
 from benchmarks import page
-from benchmarks.plan import HOLDFAST, PATIENCE_S, CommandError, cluster, run, say, status_of
+from benchmarks.plan import HOLDFAST, TIMEOUT_S, CommandError, cluster, run, say, status_of
 from benchmarks.steal import TOLERATED, StealMonitor
 from holdfast.lab.lab import lab_obstacle
 
@@ -112,7 +112,7 @@ def make_variant(variant: Variant, folder: Path) -> None:
 def run_drill(name: str, seed: int, folder: Path) -> dict[str, Any]:
     """Run one drill and return its record. Raises CommandError when it could not be run."""
     argv = [*HOLDFAST, "drill", "run", name, "--seed", str(seed), "-o", "json"]
-    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     if done.returncode not in RAN:
         raise CommandError(f"{name}: {(done.stdout + done.stderr)[-3000:]}")
     found: dict[str, Any] = json.loads(done.stdout)

@@ -23,10 +23,10 @@ from benchmarks.steal import TOLERATED, StealMonitor
 from holdfast.cli.common import cluster_of, open_design
 from holdfast.cli.demo import leading_host
 from holdfast.cli.drill_environment import environment_of
-from holdfast.design.judge import HEALTHY
+from holdfast.design.cluster_status import HEALTHY
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError, Injector
-from holdfast.lab import cuts, freezer
+from holdfast.lab import freezer, partitions
 from holdfast.lab.host import run
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import lab_obstacle
@@ -212,7 +212,7 @@ def stop(plan: LabPlan, host: str) -> float:
 
     Not as an injection: its commands start programs, and a stop must not last half as long again as it should.
     """
-    silence, begun = cuts.silence(plan, host), time.monotonic()
+    silence, begun = partitions.silence(plan, host), time.monotonic()
     try:
         run(silence.inject)
         freezer.freezer("freeze", plan.name, host)

@@ -29,7 +29,7 @@ from holdfast.lab.lab import lab_obstacle
 ROOT = Path(__file__).resolve().parent.parent
 HOLDFAST = (sys.executable, "-m", "holdfast")
 # For making a cluster, and for a rival that acts for the first time.
-PATIENCE_S = 1200.0
+TIMEOUT_S = 1200.0
 LIMITS_S = {3: 1.0, 9: 2.0}
 THREE = """\
 name: bench3
@@ -100,10 +100,10 @@ def run(argv: Sequence[str], folder: Path) -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, **rivals.ENVIRONMENT, "ANSIBLE_HOME": str(folder / "ansible")}
     try:
         done = subprocess.run(
-            argv, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=PATIENCE_S
+            argv, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=TIMEOUT_S
         )
     except subprocess.TimeoutExpired:
-        raise CommandError(f"{' '.join(argv)} took longer than {PATIENCE_S:g} s") from None
+        raise CommandError(f"{' '.join(argv)} took longer than {TIMEOUT_S:g} s") from None
     if done.returncode:
         raise CommandError(f"{' '.join(argv)} failed ({done.returncode}):\n{(done.stdout + done.stderr)[-3000:]}")
     return done
@@ -154,7 +154,7 @@ def cluster(machines: int, spec: str = "") -> Iterator[Path]:
 def status_of(folder: Path) -> dict[str, Any]:
     """Return what ``holdfast status`` says of the cluster in a folder, healthy or not. Raises CommandError."""
     argv = (*HOLDFAST, "status", "-o", "json")
-    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     try:
         found: dict[str, Any] = json.loads(done.stdout)
     except ValueError as error:

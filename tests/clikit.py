@@ -10,7 +10,7 @@ import pytest
 import holdfast.cli
 from holdfast.cli import common
 from holdfast.model.errors import Exit
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.releases import Releases
 from holdfast.wire.base import Address, Wire, WireError

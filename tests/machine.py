@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.wire.fake import FakeWire
 

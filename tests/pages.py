@@ -13,11 +13,11 @@ from typing import Any
 from typer.core import TyperArgument
 
 import house
-from holdfast.cli.records import move_of
+from holdfast.cli.measurements import move_of
 from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
 from holdfast.components import registry
 from holdfast.components.prometheus.alerts import OWN_ALERTS
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.planning import questions
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
@@ -178,7 +178,7 @@ def plan_page(answers: Path) -> str:
     given, prices = read_answers(answers.read_text(), answers.name), read_prices()
     design = make_design(spec_of(propose(given, prices, answers.stem)[1]))
     moves = {"app": move_of("app", (), given)}
-    text = description(Subject(design, foresee(design.spec), assess(given, prices, design), moves=moves), "DAY")
+    text = description(Subject(design, weaknesses(design.spec), assess(given, prices, design), moves=moves), "DAY")
     # Date, digest and version would make the page stale with every commit.
     return re.sub("(?m)^DAY .*", FRESH, text)
 

@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network
 
+from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import Status, judge
 from holdfast.model.component import Declaration, Need, Offer, Peer
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, EntryOptions, Host, Layer, Promises, Spec, Ssh
 from holdfast.model.terms import Terms
-from holdfast.model.watch import Reading, State
 
 
 class Entry(Terms):

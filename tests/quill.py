@@ -11,10 +11,10 @@ from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.contract import Component, Drills, Leading
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, User, value
+from holdfast.model.probes import Output, Probe, Reading, State
 from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlLogin, SqlTerms
 from holdfast.model.terms import KeptFilesTerms
-from holdfast.model.watch import Output, Probe, Reading, State
 
 UNIT, PORT, STATUS_PORT = "quill.service", 3306, 3307
 DUMPS = "/var/lib/quill/dumps"

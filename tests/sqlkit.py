@@ -11,8 +11,8 @@ from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design import bind
 from holdfast.model.contract import Component, Instance
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec, Ssh
-from holdfast.model.watch import Reading, State
 
 
 def spec(
@@ -50,8 +50,10 @@ def refused(component: Component, given: Spec) -> tuple[Problem, ...]:
     return tuple(fault for each in uses(component, given) for fault in component.rules.check(given, each.layer))
 
 
-def foreseen(component: Component, given: Spec) -> tuple[Finding, ...]:
-    return tuple(finding for each in uses(component, given) for finding in component.rules.foresee(given, each.layer))
+def weaknesses_of(component: Component, given: Spec) -> tuple[Finding, ...]:
+    return tuple(
+        finding for each in uses(component, given) for finding in component.rules.weaknesses(given, each.layer)
+    )
 
 
 def apart(names: str) -> dict[str, str]:

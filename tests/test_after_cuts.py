@@ -21,8 +21,8 @@ from holdfast.components.postgres.service import restored_copy, start
 from holdfast.components.postgres.service.maintenance import why_beyond_repair
 from holdfast.host import files
 from holdfast.model.member import Member
+from holdfast.model.probes import Output
 from holdfast.model.templates import render
-from holdfast.model.watch import Output
 from holdfast.runner.onhost.look import lacks_group
 
 

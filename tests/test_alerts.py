@@ -16,9 +16,9 @@ from holdfast.host.probing import probe_of
 from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
+from holdfast.model.probes import Output, Reading, State, reading_of
 from holdfast.model.programs import _as_data
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State, reading_of
 from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
 

@@ -27,7 +27,7 @@ from holdfast.components.restic.state import STATE
 from holdfast.model.backup import FETCHED_IN
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, put_values
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 from lab.storage import sftp_storage
 from test_files import design, settings
 from test_galera_backups import full, log

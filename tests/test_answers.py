@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.design.errors import SpecError
-from holdfast.design.planning.kept import load_answers
 from holdfast.design.planning.prices import PRICES, read_prices
 from holdfast.design.planning.questions import QUESTIONS, answers_text, checked, in_words, read_answers, understood
-from holdfast.model.words import WordError
+from holdfast.design.planning.saved_answers import load_answers
+from holdfast.model.fields import WordError
 
 UNDERSTOOD = {
     **{f"visits: {it}": "40,000 visits a day" for it in ("40.000", "40,000", "40_000", "40 000", "40'000", "4e4")},

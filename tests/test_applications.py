@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.app.readings import read_page
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, File, Package, Unit, User
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner.authority import new_authority
 from test_contract import units
 
@@ -93,7 +93,7 @@ def test_a_secret_is_generated_once_for_all_hosts() -> None:
 
 
 def way(made: Design, address: str) -> str:
-    """The application to which the front door leads an address, "" for a 404."""
+    """The application to which the edge leads an address, "" for a 404."""
     text = file(made, "nginx@a", "/etc/nginx/nginx.conf").partition("map $host$uri")[2].partition("}")[0]
     (default,) = re.findall('default "(.*)";\n', text)
     found = re.findall(r'^        "~(.*)" (\w+);$', text, re.MULTILINE)
@@ -186,7 +186,7 @@ def test_a_layer_without_value_is_never_passed_over() -> None:
 def test_a_name_of_the_edge_that_no_application_has_is_foreseen() -> None:
     def found(name: str) -> list[str]:
         text = TEXT.replace("edge: {", f"edge: {{server_name: {name}, ")
-        return [each.what for each in foresee(design(text).spec)]
+        return [each.what for each in weaknesses(design(text).spec)]
 
     assert found("Shop.example.org") == []
     assert found("old.example.org") == ["visitors of old.example.org get a 404: no application has this domain"]

@@ -96,7 +96,7 @@ def a_server(certificate: Path, key: Path, version: ssl.TLSVersion) -> Iterator[
 
 
 @pytest.mark.parametrize("old", [False, True])
-def test_the_front_door_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) -> None:
+def test_the_edge_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) -> None:
     certificate, key = tmp_path / "own.crt", tmp_path / "own.key"
     named = ("-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost")
     made = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "60", *named)

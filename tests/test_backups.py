@@ -13,14 +13,14 @@ from holdfast.components.pgbackrest.service.copies import least_known, reached
 from holdfast.components.pgbackrest.service.engine import Failed, reason
 from holdfast.components.pgbackrest.service.listing import closed
 from holdfast.components.pgbackrest.service.log import gaps
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.backup import Backup, Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import File
+from holdfast.model.probes import Output
 from holdfast.model.storage import repositories
-from holdfast.model.watch import Output
 
 TEXT = """\
 name: shop
@@ -99,14 +99,14 @@ def test_places_are_hosts_of_the_file_each_once(to: str, message: str) -> None:
 
 def test_check_says_when_one_failure_takes_all_backups() -> None:
     one = design(TEXT.replace("backup: {}", "backup: {to: [{hosts: [c]}]}"))
-    assert "all backups are on c" in " ".join(each.what for each in foresee(one.spec))
+    assert "all backups are on c" in " ".join(each.what for each in weaknesses(one.spec))
     same = design(TEXT.replace("rack3", "rack2").replace("backup: {}", "backup: {to: [{hosts: [b, c]}]}"))
-    assert "all backups are in zone rack2" in " ".join(each.what for each in foresee(same.spec))
+    assert "all backups are in zone rack2" in " ".join(each.what for each in weaknesses(same.spec))
 
 
 def test_check_reminds_that_the_store_elsewhere_has_to_keep_what_a_thief_deletes() -> None:
     box = 'sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}'
-    found = foresee(design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
+    found = weaknesses(design(TEXT.replace("backup: {}", f"backup: {{to: [{{hosts: [c]}}, {{{box}}}]}}")).spec)
     (reminder,) = (each for each in found if "sftp:box:23" in each.what)
     assert (reminder.severity, "snapshots" in reminder.remedy) == ("info", True)
 

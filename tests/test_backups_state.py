@@ -10,7 +10,7 @@ from holdfast.components.pgbackrest.build import SENT
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import state
 from holdfast.components.pgbackrest.service.engine import Data, written
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 from test_all_lost import read, write
 
 

@@ -43,7 +43,7 @@ def test_balancers_may_ask_for_health_and_nobody_else() -> None:
     assert "frontend web" not in balancer(made, "c")
 
 
-def test_only_the_front_door_may_say_who_a_visitor_is() -> None:
+def test_only_the_edge_may_say_who_a_visitor_is() -> None:
     rules = file(design(), "firewall@a", "/etc/holdfast/outgoing.nft")
     assert re.findall(r"skuid != (.*?) counter", rules) == ['{ 0, "haproxy" }', '{ 0, "www-data" }']
 

@@ -18,7 +18,7 @@ from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.history import Outcome
 from holdfast.model.activity import Activity
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner.onhost import usage
 from holdfast.wire.http import Answer, Door
 

@@ -11,8 +11,9 @@ from checkkit import DOUBT, FAIL, OK, write
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
+from holdfast.drills.check.ledger_index import bits_of, keys_of, places
+from holdfast.drills.check.linearizability import explain
 from holdfast.drills.check.register import check_register
-from holdfast.drills.check.search import explain
 from holdfast.drills.check.values import (
     BankHistory,
     BankRead,
@@ -22,7 +23,6 @@ from holdfast.drills.check.values import (
     RegisterWrite,
 )
 from holdfast.drills.check.verdict import overall
-from holdfast.drills.check.view import bits_of, keys_of, places
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult, Verdict
 

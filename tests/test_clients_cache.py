@@ -15,7 +15,7 @@ from holdfast.drills.history import Outcome
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, Wire, WireError
 from holdfast.wire.cache import CacheSession, translated
 
-PACE = LoadPace(cache_writes_per_s=100, patience_s=0.2, grace_s=0.5)
+PACE = LoadPace(cache_writes_per_s=100, give_up_s=0.2, grace_s=0.5)
 
 
 async def no_wire(host: str) -> Wire:

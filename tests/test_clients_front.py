@@ -1,4 +1,4 @@
-"""Customers at the front door: a shop is recognised, and their orders become a ledger."""
+"""Customers at the edge: a shop is recognised, and their orders become a ledger."""
 
 import asyncio
 import json
@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.front import FRONT, READ, STATIC, WRITE, Front
+from holdfast.drills.clients.customers import FRONT, READ, STATIC, WRITE, Front
 from holdfast.drills.clients.shop import ORDERS
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.http import Answer
 
 PACE = LoadPace(
-    front=CustomerPace(reads_per_s=100, writes_per_s=100, patience_s=0.2, pause_s=0.01), order_reads_per_s=20
+    front=CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.2, pause_s=0.01), order_reads_per_s=20
 )
 
 

@@ -138,7 +138,7 @@ PACE = LoadPace(
     register_per_s=100,
     transfers_per_s=100,
     bank_reads_per_s=50,
-    patience_s=0.2,
+    give_up_s=0.2,
     grace_s=0.5,
 )
 

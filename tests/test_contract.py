@@ -27,8 +27,8 @@ from holdfast.design.render import sentence
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.parts import OWN_NAMES, Archive, Effect, File, Link, Part, Secret, Unit, key_of, values_in
+from holdfast.model.probes import Output, Probe, State, reading_of
 from holdfast.model.spec import Spec
-from holdfast.model.watch import Output, Probe, State, reading_of
 
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"

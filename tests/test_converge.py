@@ -12,15 +12,16 @@ from holdfast.model.component import Context
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Part, Step
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Spec
-from holdfast.model.watch import Reading, State
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster, StaleError
+from holdfast.runner.context import RunContext
 from holdfast.runner.converge import split
+from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.plan import Change, Plan, saved_plan
 from holdfast.runner.runs import past_runs
-from holdfast.runner.site import GateError, RunError, Site
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire, WireError
 from machine import Machine
@@ -391,9 +392,9 @@ def test_a_gate_is_patient_while_a_member_gets_all_of_its_data(
     monkeypatch.setattr(gate, "observe_only", observed)
     monkeypatch.setattr(gate, "PAUSE_S", 0.05)
     design = make_design(spec(), TOYS)
-    site = Site(design, Fleet({}, {}), {}, "", lambda _: Path(), lambda event: lab.told.append(event.text), 0.15)
+    ctx = RunContext(design, Fleet({}, {}), {}, "", lambda _: Path(), lambda event: lab.told.append(event.text), 0.15)
     if lasting:
-        assert asyncio.run(gate.wait_for(site, [member]))[member].state is State.OK
+        assert asyncio.run(gate.wait_for(ctx, [member]))[member].state is State.OK
     else:
         with pytest.raises(GateError, match="it is copied"):
-            asyncio.run(gate.wait_for(site, [member]))
+            asyncio.run(gate.wait_for(ctx, [member]))

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
-from holdfast.drills.clients.front import READ, REPEATS_AT_ONCE, WRITE, Front
+from holdfast.drills.clients.customers import READ, REPEATS_AT_ONCE, WRITE, Front
 from holdfast.drills.clients.shop import all_orders, judge_order, judge_read, judge_visit
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.wire.base import NotSentError, UnansweredError
@@ -101,7 +101,7 @@ class FakeShop:
         return answer(200, {"products": [1]} if path.startswith("/api") else b"<html>")
 
 
-FAST = CustomerPace(reads_per_s=100, writes_per_s=100, patience_s=0.3, pause_s=0.01)
+FAST = CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.3, pause_s=0.01)
 WRITERS = replace(FAST, reads_per_s=0.0)
 # Longer than it takes on any computer, whatever else goes on there.
 LIMIT_S = 60.0
@@ -203,7 +203,7 @@ def test_repeats_take_turns_and_first_requests_do_not_wait_for_them() -> None:
 
     shop = Silent()
     waiting = asyncio.wait_for(shop.enough.wait(), LIMIT_S)
-    writes = writes_of(asyncio.run(shop_while(cast("Any", shop), waiting, replace(WRITERS, patience_s=1.0))))
+    writes = writes_of(asyncio.run(shop_while(cast("Any", shop), waiting, replace(WRITERS, give_up_s=1.0))))
     assert shop.most == REPEATS_AT_ONCE
     assert shop.first == len(writes)
     assert {each.outcome for each in writes} == {Outcome.INDETERMINATE}
@@ -241,7 +241,7 @@ def test_all_orders_are_read_back_page_by_page_and_failures_are_repeated() -> No
 def test_a_list_that_cannot_be_read_is_no_empty_list() -> None:
     broken = FakeShop(before=lambda _method, _key: answer(500, b""))
     with pytest.raises(LoadError, match="HTTP 500"):
-        asyncio.run(all_orders(broken, patience_s=0.05, pause_s=0.01))
+        asyncio.run(all_orders(broken, timeout_s=0.05, pause_s=0.01))
     unsorted = FakeShop(before=lambda _m, _k: answer(200, {"orders": [{"id": 2, "idempotency_key": "a"}] * 2}))
     with pytest.raises(LoadError, match="order of their numbers"):
         asyncio.run(all_orders(unsorted))

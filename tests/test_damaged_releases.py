@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.host import files
 from holdfast.model.parts import Archive, Effect
-from holdfast.model.watch import State
+from holdfast.model.probes import State
 from holdfast.runner.onhost import manifests, unpack
 from holdfast.runner.onhost.basics import Data
 from holdfast.runner.onhost.ledger import read_ledger

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.drills.clients.endpoints import sql_endpoints
@@ -133,7 +133,8 @@ def test_what_is_unclear_is_refused(before: str, after: str, said: str) -> None:
 
 def test_a_weakness_names_the_database_that_has_it() -> None:
     found = [
-        each.what for each in foresee(design(TEXT.replace("{kind: database}", "{kind: database, hosts: [b]}")).spec)
+        each.what
+        for each in weaknesses(design(TEXT.replace("{kind: database}", "{kind: database, hosts: [b]}")).spec)
     ]
     assert found[0].startswith("newsdb: the database runs on b only"), found
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.cli.records import move_of
-from holdfast.design.design import foresee
+from holdfast.cli.measurements import move_of
+from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
@@ -79,7 +79,7 @@ def subject(name: str, answers: str = "") -> Subject:
     made = design(FILES[name])
     given = read_answers(answers, "answers.yaml") if answers else None
     proposal = assess(given, read_prices(), made) if given else None
-    return Subject(made, foresee(made.spec), proposal, moves={"app": move_of("app", (), given)})
+    return Subject(made, weaknesses(made.spec), proposal, moves={"app": move_of("app", (), given)})
 
 
 def document(name: str, answers: str = "", *records: Record) -> str:

@@ -5,14 +5,14 @@ from dataclasses import replace
 import pytest
 
 from holdfast.design import bind
+from holdfast.design.cluster_status import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, judge
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import DEGRADED, DOWN, HEALTHY, UNKNOWN, UNREACHABLE, UNSAFE, judge
 from holdfast.design.render import rendered
 from holdfast.model.component import Declaration, Need
 from holdfast.model.member import Member
 from holdfast.model.parts import File, put_values, value, values_in
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import EntryOptions, Layer
-from holdfast.model.watch import Reading, State
 from toys import STORE, TOYS, WEB, spec
 
 

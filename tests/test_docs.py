@@ -20,7 +20,7 @@ from holdfast.design.parse import parse
 from holdfast.design.render import rendered
 from holdfast.model.errors import Exit
 from holdfast.model.member import Member
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from house import ROOT
 from test_contract import home
 

@@ -10,19 +10,19 @@ import pytest
 
 from holdfast.components import valkey
 from holdfast.components.valkey.build import USERS
+from holdfast.components.valkey.probes import violations
 from holdfast.components.valkey.service import handover, sentinel, server
 from holdfast.components.valkey.service.cache import Cache, Facts
 from holdfast.components.valkey.spec import min_replicas, quorum, sentinel_hosts
-from holdfast.components.valkey.watch import violations
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import CacheTerms
-from holdfast.model.watch import Reading, State
-from sqlkit import foreseen
+from sqlkit import weaknesses_of
 
 ZONES = {"a": "x", "b": "y", "c": "y", "d": "z", "e": "x"}
 
@@ -60,11 +60,11 @@ def test_sentinels_can_form_a_majority(data: str, sentinels: str, majority: int,
     ],
 )
 def test_weak_caches_are_foreseen(data: str, what: str) -> None:
-    assert any(what in finding.what for finding in foreseen(valkey.component, cached(data)))
+    assert any(what in finding.what for finding in weaknesses_of(valkey.component, cached(data)))
 
 
 def test_a_cache_over_three_zones_has_no_weakness() -> None:
-    assert not foreseen(valkey.component, cached("a, b, d"))
+    assert not weaknesses_of(valkey.component, cached("a, b, d"))
 
 
 def test_a_host_that_only_watches_keeps_no_data() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components import etcd
 from holdfast.model.member import Member
-from sqlkit import apart, foreseen, placed, reading, refused, script, spec
+from sqlkit import apart, placed, reading, refused, script, spec, weaknesses_of
 
 # etcd: place
 
@@ -61,13 +61,13 @@ def test_an_odd_number_of_members_is_fine(database: str) -> None:
 
 def test_a_zone_with_the_majority_is_foreseen() -> None:
     zones = {"a": "rack1", "b": "rack1", "c": "rack2"}
-    (finding,) = foreseen(etcd.component, spec(zones, "abc"))
+    (finding,) = weaknesses_of(etcd.component, spec(zones, "abc"))
     assert finding.what == "a and b share zone rack1: losing it loses the etcd quorum"
-    assert foreseen(etcd.component, spec(apart("abc"), "abc")) == ()
+    assert weaknesses_of(etcd.component, spec(apart("abc"), "abc")) == ()
 
 
 def test_a_single_member_is_foreseen() -> None:
-    (finding,) = foreseen(etcd.component, spec(apart("a"), "a"))
+    (finding,) = weaknesses_of(etcd.component, spec(apart("a"), "a"))
     assert "one member (a)" in finding.what
 
 

@@ -10,13 +10,13 @@ from holdfast.components.app.units import systemd_words
 from holdfast.components.base.readings import read_host
 from holdfast.components.firewall.build import comment
 from holdfast.components.keepalived.build import CHECK_COST, HOLDER_BONUS, priority, router_id
-from holdfast.components.keepalived.watch import violations as address_violations
+from holdfast.components.keepalived.probes import violations as address_violations
 from holdfast.design.design import Design, make_design, problems
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, File, Secret, User
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.spec import Spec
-from holdfast.model.watch import Output, Reading, State
 
 HOSTS = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
 APP = "  app: {hosts: [a, b, c], source: web, command: python3 -m web}\n"

@@ -21,9 +21,9 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, Package, Unit
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.spec import Durability, Spec
-from holdfast.model.watch import Output, Reading, State
-from sqlkit import apart, foreseen, placed, reading, refused, script, spec
+from sqlkit import apart, placed, reading, refused, script, spec, weaknesses_of
 
 # postgres: options and promises
 
@@ -53,7 +53,7 @@ def test_a_spec_without_the_engine_is_none_of_its_business() -> None:
     empty = spec(apart("abc"))
     assert placed(postgres.component, empty) == ()
     assert refused(postgres.component, empty) == ()
-    assert foreseen(postgres.component, empty) == ()
+    assert weaknesses_of(postgres.component, empty) == ()
 
 
 @pytest.mark.parametrize(
@@ -66,12 +66,12 @@ def test_a_spec_without_the_engine_is_none_of_its_business() -> None:
     ],
 )
 def test_a_weakness_is_foreseen(given: Spec, words: str) -> None:
-    (finding,) = foreseen(postgres.component, given)
+    (finding,) = weaknesses_of(postgres.component, given)
     assert words in finding.what
 
 
 def test_three_hosts_in_three_zones_have_no_weakness() -> None:
-    assert foreseen(postgres.component, spec(apart("abc"), "abc")) == ()
+    assert weaknesses_of(postgres.component, spec(apart("abc"), "abc")) == ()
 
 
 # postgres: the shared configuration
@@ -177,8 +177,8 @@ def test_passwords_are_names_only() -> None:
 
 def test_a_switchover_names_its_target_or_leaves_it_open() -> None:
     of = context(spec(apart("abc"), "abc"), postgres.component, "a")
-    assert postgres.component.leading.handover is not None
-    named, open_ = postgres.component.leading.handover(of, "b"), postgres.component.leading.handover(of, "")
+    assert postgres.component.leading.switchover is not None
+    named, open_ = postgres.component.leading.switchover(of, "b"), postgres.component.leading.switchover(of, "")
     of_member = "/etc/patroni/facts.json"
     assert named.argv[-2:] == (of_member, "b")
     assert open_.argv[-1] == of_member

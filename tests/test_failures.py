@@ -77,5 +77,5 @@ def test_the_smallest_change_that_helps_is_named() -> None:
 
 
 @pytest.mark.parametrize(("edge", "seconds"), [("{}", "inf"), ("{trusted_proxies: [10.5.0.9]}", "15")])
-def test_without_a_floating_address_a_dead_front_door_costs_visitors(edge: str, seconds: str) -> None:
+def test_without_a_floating_address_a_dead_edge_costs_visitors(edge: str, seconds: str) -> None:
     assert costs(design(TEXT.replace("{vip: 10.5.0.100}", edge)))["a"]["nginx"].endswith(f" {seconds}")

@@ -12,7 +12,7 @@ from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import words
 from holdfast.model.fault import HYPERVISOR, Evidence, Fault, Injection, Targets
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from test_contract import LAYOUTS
 
 # Words of the undoing commands that are there twice over: a second time they change nothing.

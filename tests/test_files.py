@@ -9,12 +9,12 @@ import pytest
 from holdfast.components.restic.inventory import read_inventory
 from holdfast.components.restic.service import places
 from holdfast.components.restic.service.restoring import newest_of
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 TEXT = """\
 name: shop
@@ -66,8 +66,8 @@ def test_a_storage_elsewhere_is_looked_after_by_a_host_that_has_files() -> None:
 
 def test_files_that_nobody_saves_are_a_finding() -> None:
     alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]"))
-    assert "nobody saves these files" in [each.what for each in foresee(alone.spec)]
-    assert "nobody saves these files" not in [each.what for each in foresee(design().spec)]
+    assert "nobody saves these files" in [each.what for each in weaknesses(alone.spec)]
+    assert "nobody saves these files" not in [each.what for each in weaknesses(design().spec)]
 
 
 def test_an_application_starts_after_its_files_are_there() -> None:

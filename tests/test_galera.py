@@ -22,7 +22,7 @@ from holdfast.components.galera.service.decision import (
     read_note,
 )
 from holdfast.components.galera.service.roles import ServerStatus, is_left_out, role_of, server_status, should_claim
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 
 ORDER = ("a", "b", "c")
 CLUSTER = "11111111-2222-3333-4444-555555555555"

@@ -10,7 +10,7 @@ from holdfast.components.galera import recovery
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service.run import is_restored
 from holdfast.model.member import Member
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 State = dict[str, Any]
 NOTE = {"since": "7.0", "at": 0, "what": "", "goal": {"history": "one"}, "left": "one", "host": "a", "former": "b"}

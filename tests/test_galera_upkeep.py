@@ -25,7 +25,7 @@ from holdfast.design.parse import parse
 from holdfast.model.activity import Activity
 from holdfast.model.logs import LogLine
 from holdfast.model.parameters import Scalar
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner.diagnosis import diagnose
 
 

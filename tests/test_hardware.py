@@ -12,8 +12,8 @@ from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
 from holdfast.components.prometheus.service.members import figures
-from holdfast.design.judge import Status, judge
-from holdfast.model.watch import Output, Reading, State
+from holdfast.design.cluster_status import Status, judge
+from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import status_lines
 from test_contract import design
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab import cuts, disk, freezer, power, power_on, slow_disk, slow_link
+from holdfast.lab import disk, freezer, partitions, power, power_on, slow_disk, slow_link
 from holdfast.lab.frames import HELD_FRAMES, DelayQueue
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, table_name
 from holdfast.model.fault import HYPERVISOR, Hypervisor, Injection
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 PLAN = LabPlan(
     name="shop",
@@ -230,12 +230,12 @@ def test_what_the_lab_cannot_do_is_said() -> None:
 def test_fault_tables_of_this_lab_are_found_among_others() -> None:
     ours, other = f"{table_name('shop')}_1234abcd", f"{table_name('bare')}_1234abcd"
     listing = f"table bridge {ours}\ntable bridge {other}\ntable bridge filter\n"
-    assert cuts.fault_tables("shop", listing) == [ours]
-    assert cuts.fault_tables("shop", "") == []
+    assert partitions.fault_tables("shop", listing) == [ours]
+    assert partitions.fault_tables("shop", "") == []
 
 
 def test_a_cut_that_is_only_tried_is_never_listed() -> None:
-    tried = cuts.lose(PLAN, ("a",), 50).tried
+    tried = partitions.lose(PLAN, ("a",), 50).tried
     assert tried[:2] == ("nft", "--check")
     assert "delete" not in tried[2]
 

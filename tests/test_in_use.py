@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.parts import Effect
+from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.plan import saved_plan
-from holdfast.runner.site import GateError, RunError
 from test_converge import Lab
 
 

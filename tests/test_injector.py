@@ -18,7 +18,7 @@ import pytest
 
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
 from holdfast.runner.onhost.basics import Failed

@@ -15,7 +15,7 @@ from holdfast import __version__
 from holdfast.cli.demo import EXAMPLE
 from holdfast.design.load import load
 from holdfast.runner import version
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from test_tidy import must_be_empty
 
 

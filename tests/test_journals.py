@@ -24,7 +24,7 @@ from holdfast.model.component import Declaration
 from holdfast.model.contract import Component, Drills
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.wire.fake import FakeWire
 from toys import TOYS, spec
 

@@ -15,7 +15,7 @@ from holdfast.model.errors import KnownError, UsageError
 from holdfast.model.logs import LEVELS, LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Step
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.logs import search
 from holdfast.wire.base import Wire

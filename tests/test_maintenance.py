@@ -18,8 +18,8 @@ from holdfast.design.load import source_digest, source_files
 from holdfast.drills.maintenance import Maintenance, MaintenanceResult, MaintenanceRun, UnderWay
 from holdfast.drills.scenario import APPLY, BAD_RELEASE, RELEASE, SWITCHOVER
 from holdfast.model.event import Event
+from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.releases import Releases
-from holdfast.runner.site import GateError, RunError
 
 ROOT = Path(__file__).parents[1]
 

@@ -3,14 +3,14 @@
 import pytest
 
 from holdfast.components.memcached.faults import read_flushed
-from holdfast.design.design import Design, foresee, make_design
+from holdfast.design.cluster_status import DEGRADED, judge
+from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
-from holdfast.design.judge import DEGRADED, judge
 from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 TEXT = """\
 name: office
@@ -43,7 +43,7 @@ def test_memory_is_a_size() -> None:
 
 
 def test_check_says_what_a_server_takes_with_it() -> None:
-    (found,) = (each for each in foresee(design().spec) if "no copies" in each.what)
+    (found,) = (each for each in weaknesses(design().spec) if "no copies" in each.what)
     assert "loses 1/2 of the keys" in found.what
     assert found.where == "b, c"
 

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from holdfast.components import postgres, valkey
-from holdfast.components.postgres.watch import read_leading
-from holdfast.components.valkey.watch import read_accepting
+from holdfast.components.postgres.probes import read_leading
+from holdfast.components.valkey.probes import read_accepting
+from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import Status, judge
 from holdfast.design.load import load
 from holdfast.drills.monitoring import monitor
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of, unreachable
@@ -26,7 +26,7 @@ from holdfast.drills.monitoring.samples import Answers, error_of, samples_of
 from holdfast.lab.processes import arguments, process_table
 from holdfast.model.contract import Drills
 from holdfast.model.member import Member
-from holdfast.model.watch import Held, Output, Probe, Reading, State, Watch
+from holdfast.model.probes import Held, Output, Probe, Reading, State, Watch
 from holdfast.runner.onhost import neighbours
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.local import LocalWire

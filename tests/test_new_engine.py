@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.components import registry
-from holdfast.design.design import foresee, make_design
+from holdfast.design.cluster_status import HEALTHY, Status, judge
+from holdfast.design.design import make_design, weaknesses
 from holdfast.design.failures import cost_of, single_failures
-from holdfast.design.judge import HEALTHY, Status, judge
 from holdfast.design.parse import parse
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
@@ -24,7 +24,7 @@ from holdfast.drills.faults.targets import resolve
 from holdfast.drills.history import Outcome
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 from holdfast.runner.operation import back_up
 from holdfast.views.description.markdown import description
 from holdfast.views.description.subject import Subject
@@ -83,7 +83,7 @@ def test_the_application_finds_it_by_the_words_of_the_engine() -> None:
 
 def test_it_is_probed_judged_and_described() -> None:
     assert status().health == HEALTHY
-    assert "the database, in ink" in description(Subject(DESIGN, foresee(SPEC, KNOWN)), "2026-12-25")
+    assert "the database, in ink" in description(Subject(DESIGN, weaknesses(SPEC, KNOWN)), "2026-12-25")
     assert all(cost_of(DESIGN, failure) for failure in single_failures(DESIGN))
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from holdfast.drills.history import Kind, Outcome, Request
-from holdfast.drills.numbers import kept_up, longest_gap, percentile, rounded_up, steady
+from holdfast.drills.statistics import kept_up, longest_gap, percentile, rounded_up, steady
 
 MOMENTS = some.lists(some.floats(0, 100), max_size=30)
 KEYS = some.sampled_from("abcdef")

@@ -13,8 +13,8 @@ from holdfast.model.component import Context
 from holdfast.model.contract import Releases
 from holdfast.model.parts import File, Once, Part
 from holdfast.model.restore import Prepared
+from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Fit, Operation
-from holdfast.runner.site import RunError
 from holdfast.wire.base import WireError
 from test_converge import Lab
 from toys import TOYS, spec

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.model.task import Task
+from holdfast.runner.errors import RunError
 from holdfast.runner.lock import LockedError, measuring
-from holdfast.runner.operation import Operation, handover
+from holdfast.runner.operation import Operation, switchover_of
 from holdfast.runner.runs import past_runs
-from holdfast.runner.site import RunError
 from holdfast.wire.base import WireError
 from test_converge import Lab
 
@@ -25,7 +25,7 @@ def switchover(lab: Lab, to_host: str = "") -> Operation:
     """The switchover as it would be shown now."""
     cluster = lab.cluster()
     readings = asyncio.run(cluster.observe(cluster.design.of("store")))
-    return handover(cluster.design, "store", to_host, readings)
+    return switchover_of(cluster.design, "store", to_host, readings)
 
 
 def carry_out(lab: Lab, operation: Operation) -> None:

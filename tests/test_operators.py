@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.audit.access import unlisted_keys
 from holdfast.components.base.service import operators
+from holdfast.model.fields import WordError
 from holdfast.model.spec import Ssh
 from holdfast.model.ssh_keys import public_key
-from holdfast.model.words import WordError
 from holdfast.runner.onhost.audit import key_of
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError

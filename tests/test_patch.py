@@ -14,8 +14,8 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_updates
-from holdfast.model.watch import Output, Reading, State
 from holdfast.runner.patching import steps, to_roll_back
 
 TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.drills.history import Kind, Outcome, Request
-from holdfast.drills.numbers import path_numbers, recovered_s
+from holdfast.drills.statistics import path_numbers, recovered_s
 
 
 def write(

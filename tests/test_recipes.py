@@ -11,13 +11,13 @@ import pytest
 from holdfast.cli.common import store
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, recipe_of, release_of
+from holdfast.model.probes import Output
 from holdfast.model.recipe import MEANWHILE, Recipe, contents, places, release_name
-from holdfast.model.watch import Output
 from holdfast.runner.builds import Build, build
+from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import GIVEN
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, packed
-from holdfast.runner.site import RunError
 from holdfast.wire.fake import FakeWire
 
 CLUSTER = """\

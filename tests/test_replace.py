@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.replace import get_to_know
+from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import irreplaceable
 from holdfast.design.load import load
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State
-from holdfast.runner.site import RunError
+from holdfast.model.probes import Reading, State
+from holdfast.runner.errors import RunError
 from holdfast.wire.base import Address
 from holdfast.wire.ssh import HostKey, KnownKeys
 from house import ROOT

@@ -19,7 +19,7 @@ from holdfast.components.base.service.reserve import (
     size_mib,
     what_fills,
 )
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
 from holdfast.runner.onhost.ledger import make_room

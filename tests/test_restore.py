@@ -20,9 +20,9 @@ from holdfast.design.parse import parse
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError
 from holdfast.model.task import Task
-from holdfast.model.watch import Output, Reading, State
 from holdfast.runner.operation import Operation, open_copy, restoration
 from holdfast.wire.base import Address
 from sqlkit import facts

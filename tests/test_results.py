@@ -7,8 +7,8 @@ PURE = """<?xml version="1.0" encoding="utf-8"?><testsuites><testsuite name="pyt
 <testcase classname="tests.test_load" name="test_b[x]" time="0.2"><failure message="assert 1 == 2&#10;more"></failure>
 </testcase></testsuite></testsuites>"""
 LAB = """<?xml version="1.0" encoding="utf-8"?><testsuites><testsuite name="pytest" time="1200.0">
-<testcase classname="tests.lab.test_hole" name="test_a_leader_loses_nothing" time="74.6" />
-<testcase classname="tests.lab.test_hole" name="test_late" time="3"><skipped type="pytest.skip" message="a | b" />
+<testcase classname="tests.lab.test_fencing" name="test_a_leader_loses_nothing" time="74.6" />
+<testcase classname="tests.lab.test_fencing" name="test_late" time="3"><skipped type="pytest.skip" message="a | b" />
 </testcase></testsuite></testsuites>"""
 NONE = '<testsuites><testsuite name="pytest" time="0.5" /></testsuites>'
 

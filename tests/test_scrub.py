@@ -11,7 +11,7 @@ import pytest
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service import comparison, handles, scrubbing
 from holdfast.components.gluster.service.comparison import MISSING, Mounts, Version, children, differences, outvoted
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 
 
 @pytest.fixture

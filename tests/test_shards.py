@@ -5,9 +5,9 @@ import re
 import pytest
 
 from holdfast.components import registry
+from holdfast.design.cluster_status import judge
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.judge import judge
 from holdfast.design.parse import parse
 from holdfast.drills.faults.catalogue import faults_of
 from holdfast.drills.faults.targets import resolve

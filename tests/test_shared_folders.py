@@ -17,9 +17,9 @@ from holdfast.design.parse import parse
 from holdfast.model.folders import owner
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
+from holdfast.model.probes import Output, State
 from holdfast.model.spec import Spec
 from holdfast.model.terms import KeptFilesTerms
-from holdfast.model.watch import Output, State
 
 TEXT = """\
 name: shop

@@ -8,7 +8,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.failures import remedy
 from holdfast.design.site_findings import site_findings
 from holdfast.drills.check.ledger import check_ledger
-from holdfast.drills.check.tail import without_tail
+from holdfast.drills.check.lost_tail import without_tail
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.faults.catalogue import scenarios
 from holdfast.drills.judgement import loses_little

@@ -7,18 +7,18 @@ from functools import cache
 import pytest
 
 from holdfast.components.postgres.service import standby
+from holdfast.design.cluster_status import judge
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.judge import judge
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.transition import keeps_sites
 from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.spec import Spec
 from holdfast.model.task import Task
-from holdfast.model.watch import Output, Reading, State
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import keepers, switch
 
 FILE = """

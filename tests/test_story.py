@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.drills.check.values import LedgerHistory
-from holdfast.drills.clients.front import FRONT, READ, WRITE
+from holdfast.drills.clients.customers import FRONT, READ, WRITE
 from holdfast.drills.drill import DrillError, DrillRun
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.drills.record import InjectedFault
@@ -39,7 +39,7 @@ def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4
         faults=(fault,),
         healed_s=fault.to_s,
         whole_after_s=whole_after_s,
-        unread={} if shop else {"front door": "HTTP 500"},
+        unread={} if shop else {"edge": "HTTP 500"},
         loads=SimpleNamespace(
             begun_s=0.0,
             ended_s=END_S,

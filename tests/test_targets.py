@@ -5,11 +5,11 @@ from functools import cache
 
 import pytest
 
+from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import Status, judge
 from holdfast.design.parse import parse
 from holdfast.drills.faults.targets import TargetError, possible, resolve, words
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 from test_contract import LAYOUTS
 
 FIVE = """

@@ -16,13 +16,13 @@ import pytest
 from holdfast.components.patcher.service.gate import Seen, View, against_leaving, excused
 from holdfast.model import probing
 from holdfast.model.member import Member
+from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, reading_of, worst
 from holdfast.model.task import leaves
 from holdfast.model.updates import Turn
-from holdfast.model.watch import PATIENCE, Output, Probe, Reading, State, reading_of, worst
 from holdfast.runner import agent
+from holdfast.runner.errors import UnreachableError
 from holdfast.runner.onhost import act, basics, connect, look, survey
 from holdfast.runner.onhost.basics import Data, Failed, Unanswered
-from holdfast.runner.site import UnreachableError
 from machine import Machine
 from test_contract import probes as probes_of_component
 from test_converge import Lab
@@ -201,7 +201,7 @@ def test_who_decides_waits_longer_than_status(lab: Lab, monkeypatch: pytest.Monk
     monkeypatch.setattr(Machine, "_observe", noting)
     asyncio.run(lab.cluster().status())
     asyncio.run(lab.cluster().observe((A,)))
-    assert limits == [3.0, 3.0 * PATIENCE]
+    assert limits == [3.0, 3.0 * RETRY_TIMEOUT_FACTOR]
 
 
 def test_a_member_whose_units_are_unknown_is_not_healthy(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -17,8 +17,8 @@ from holdfast.model.contract import Membership
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.spec import Host, Spec
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.plan import saved_plan
-from holdfast.runner.site import RunError, UnreachableError
 from holdfast.runner.transition import read_layout
 from machine import Machine
 from test_converge import Lab

@@ -12,14 +12,14 @@ from rich.text import Text
 from holdfast.design.explain import Setting
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Reading, State
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.runs import Past
 from holdfast.views.page import Line, Page, columns, wrapped
 from holdfast.views.tables import explain_lines, findings_lines, history_lines, plan_lines, status_lines
-from holdfast.views.words import clean, counted, listed
+from holdfast.views.text import clean, counted, listed
 from picture_toys import host_down, make, status_of
 
 

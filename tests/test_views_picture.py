@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 import pytest
 
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.views.layout import lay_out
 from holdfast.views.picture import rows
 from holdfast.views.svg import topology_svg, topology_template

@@ -59,12 +59,12 @@ def closed_port() -> int:
         (None, False),
     ],
 )
-def test_a_front_door_is_well_when_it_answers_a_request(answer: bytes | None, well: bool) -> None:
+def test_an_edge_is_well_when_it_answers_a_request(answer: bytes | None, well: bool) -> None:
     with door(answer) as port:
         assert front_answers(port, "edge.test", "/live") is well
 
 
-def test_a_closed_front_door_does_not_answer() -> None:
+def test_a_closed_edge_does_not_answer() -> None:
     assert not front_answers(closed_port(), "edge.test", "/live")
 
 

@@ -8,9 +8,9 @@ import pytest
 
 import house
 from holdfast.components.prometheus.alerts import OF_HOSTS, OWN_ALERTS
-from holdfast.design.judge import judge
+from holdfast.design.cluster_status import judge
+from holdfast.model.probes import Reading, State, worst
 from holdfast.model.warnings import Code, by_code
-from holdfast.model.watch import Reading, State, worst
 from test_contract import home
 
 SOURCES = {path: path.read_text() for path in sorted(house.COMPONENTS.parent.rglob("*.py"))}

@@ -19,7 +19,7 @@ from holdfast.components.watcher.service import hangs, killing
 from holdfast.components.watcher.service.local import COLLECTED_S, Local, until_collected
 from holdfast.components.watcher.service.protocol import role_of
 from holdfast.components.watcher.service.values import DatabaseRole, Lead, Self, Sync, View
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 
 NOW = 1000.0
 LEADER = DatabaseRole("a", leads=True, spare=True, at=NOW - 1)

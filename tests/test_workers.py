@@ -14,7 +14,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
-from holdfast.model.watch import Output, State
+from holdfast.model.probes import Output, State
 
 TEXT = """\
 name: shop

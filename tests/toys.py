@@ -7,11 +7,11 @@ from holdfast.model.component import Context, Declaration, Drain, Need, Offer, P
 from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value
+from holdfast.model.probes import Output, Probe, Reading, State
 from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec, Ssh
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
 from holdfast.model.task import Task, leaves
 from holdfast.model.terms import EntryTerms
-from holdfast.model.watch import Output, Probe, Reading, State
 
 
 class StoreOptions(Options):
@@ -79,7 +79,7 @@ STORE = Component(
     leading=Leading(
         roles=("leader",),
         standby_roles=("standby",),
-        handover=lambda context, to_host: Task(
+        switchover=lambda context, to_host: Task(
             context.member, ("switch", to_host), "the lead moves", "it is a toy", "", leaves(context.member, "leader")
         ),
         violations=_two_leaders,

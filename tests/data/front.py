@@ -1,4 +1,4 @@
-"""Runs on an edge host: its front door once more, with the same settings, before servers that write down all.
+"""Runs on an edge host: its edge once more, with the same settings, before servers that write down all.
 
 Prints what visitors and strangers got, as JSON. Nothing of the cluster is touched.
 """
@@ -54,7 +54,7 @@ class Server(ThreadingHTTPServer):
     release = "old"
 
     def handle_error(self, *_: object) -> None:
-        """Connections that the front door gives up are no news."""
+        """Connections that the edge gives up are no news."""
 
 
 def servers() -> list[Server]:
@@ -101,7 +101,7 @@ def balancer(folder: Path) -> Path:
 
 
 def settings(folder: Path) -> Path:
-    """Write the settings of this host's front door with other ports and folders."""
+    """Write the settings of this host's edge with other ports and folders."""
     text = changed(
         "/etc/nginx/nginx.conf",
         (r"listen 443", f"listen {DOOR}"),

@@ -20,11 +20,11 @@ import pytest
 from holdfast.cli.lab import lab_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.lab import cuts
+from holdfast.lab import partitions
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.runner.vault import Vault
-from holdfast.views.looks import LEADING_ROLES
+from holdfast.views.symbols import LEADING_ROLES
 from lab.customers import Customers
 from lab.traces import traces
 
@@ -191,7 +191,7 @@ class LabCluster:
     @contextmanager
     def cut_between(self, one: Sequence[str], other: Sequence[str]) -> Iterator[None]:
         """Drop all frames between two groups of machines while the block runs; this computer reaches both."""
-        cut = cuts.cut(self.lab.plan, [*product(one, other), *product(other, one)])
+        cut = partitions.cut(self.lab.plan, [*product(one, other), *product(other, one)])
         subprocess.run(cut.inject, check=True)
         try:
             yield

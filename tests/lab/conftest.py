@@ -12,7 +12,7 @@ from typing import Protocol, runtime_checkable
 import pytest
 
 from lab.cluster import NEVER, LabCluster, cluster, shared_cluster
-from lab.figures import FIGURES, Measured, measured, table
+from lab.measurements import FIGURES, Measured, measured, table
 from patience import PATIENCE, UNJUDGED, LateError
 
 __all__ = ["cluster", "measured", "shared_cluster"]

@@ -8,7 +8,7 @@ from holdfast.model.parts import Unit
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 # By engine: the ports that want a certificate, and its purpose.
 DOORS = {

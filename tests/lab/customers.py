@@ -12,11 +12,11 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.front import Front
+from holdfast.drills.clients.customers import Front
 from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import History, Kind, Outcome, of_kind
-from holdfast.drills.numbers import Gap, longest_gap, steady, successes
 from holdfast.drills.priority import go_first
+from holdfast.drills.statistics import Gap, longest_gap, steady, successes
 from holdfast.wire.http import HttpDoor
 from patience import LateError, LossError
 
@@ -28,7 +28,7 @@ LATE_S = 0.25
 
 
 class Customers:
-    """People who read and order through the front door from entering the block until leaving it.
+    """People who read and order through the edge from entering the block until leaving it.
 
     Afterwards: the gaps they saw, and the account of their orders, all of them read back.
     """

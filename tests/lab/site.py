@@ -15,7 +15,7 @@ from holdfast.drills.faults.injector import Injector
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.wire.base import Address, Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect

@@ -11,8 +11,8 @@ import pytest
 import house
 from holdfast.lab.plan import gateway
 from lab.cluster import LabCluster
-from lab.figures import Measured
 from lab.listeners import Messages, mail_server, self_signed, web_server
+from lab.measurements import Measured
 from test_alerts import TEXT, design, settings
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -12,13 +12,13 @@ from urllib.parse import urlencode
 
 import pytest
 
-from holdfast.drills.numbers import longest_gap, steady
+from holdfast.drills.statistics import longest_gap, steady
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
 from lab.cluster import IGNORED, ROOT, LabCluster
 from lab.customers import CALM_GAP_S
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

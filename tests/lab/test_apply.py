@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.model.parts import Unit
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

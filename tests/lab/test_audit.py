@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.audit.lists import EXPLOITED, HOLES
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import lab_cluster, spec_of
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

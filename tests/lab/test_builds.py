@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.lab.plan import gateway
 from lab.cluster import IGNORED, ROOT, LabCluster
-from lab.figures import Measured
 from lab.images import PASSWORD, USER, import_base, push, registry, save
 from lab.intruder import refuse_to_each_other
+from lab.measurements import Measured
 from lab.visitors import visitors
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

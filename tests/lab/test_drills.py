@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.lab.lab import lab_obstacle
 from lab.cluster import CLI, Done, LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.traces import nft_tables
 from patience import LossError
 

@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.gluster.build import SCRUB
 from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
 from lab.cluster import LabCluster, describe, own_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -7,7 +7,7 @@ from benchmarks.edge import measure
 
 from holdfast.components.haproxy import web
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

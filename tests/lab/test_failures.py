@@ -13,12 +13,12 @@ from holdfast.design.failures import Cost, Failure, cost_of, double_failures, si
 from holdfast.design.load import load
 from holdfast.model.parts import Unit
 from lab.cluster import ROOT, LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # A checkout is tried for 8 s.
-PATIENCE_S = 12
+TIMEOUT_S = 12
 SETTLED_S = 6.0
 ORDER = json.dumps({"items": [{"product_id": 1, "quantity": 1}], "customer": "Ann"})
 DESIGN = make_design(load(ROOT / "cluster.yaml"))
@@ -52,7 +52,7 @@ def parts(design: Design, component: str) -> list[Unit]:
     return [part for part in design.parts[design.of(component)[0]] if isinstance(part, Unit) and part.running]
 
 
-def foreseen(design: Design, cost: Cost) -> tuple[bool, bool]:
+def weaknesses_of(design: Design, cost: Cost) -> tuple[bool, bool]:
     """Whether pages and orders are served in the end."""
     away = {name for name, outage in cost.outages.items() if outage.lasts}
     door = {design.serving(kind) for kind in ("edge", "app")} | {"keepalived"}
@@ -67,7 +67,7 @@ def served(cluster: LabCluster, failure: Failure) -> tuple[bool, bool]:
 
 
 def answers(cluster: LabCluster, path: str, *options: str) -> bool:
-    where = ("--cacert", str(cluster.authority), "--max-time", str(PATIENCE_S), "--fail", "--silent", "--output", "-")
+    where = ("--cacert", str(cluster.authority), "--max-time", str(TIMEOUT_S), "--fail", "--silent", "--output", "-")
     argv = ("curl", *where, *options, f"https://{cluster.vip}{path}")
     return subprocess.run(argv, capture_output=True, check=False).returncode == 0
 
@@ -80,4 +80,4 @@ def test_what_a_failure_costs_is_foreseen(cluster: LabCluster, measured: Measure
         seen = served(cluster, failure)
     words = " and ".join(name for name, well in zip(("pages", "orders"), seen, strict=True) if well) or "nothing"
     measured("served in the end", words)
-    assert seen == foreseen(cluster.design, cost)
+    assert seen == weaknesses_of(cluster.design, cost)

@@ -27,7 +27,7 @@ from holdfast.model.fault import HYPERVISOR
 from holdfast.runner.onhost.fault import STATE
 from holdfast.runner.onhost.switch import FIRED
 from holdfast.wire.base import WireError
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.site import (
     FLOATING,
     NETWORK,

@@ -3,7 +3,7 @@
 import pytest
 
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -13,7 +13,7 @@ from holdfast.lab.plan import gateway
 from holdfast.lab.processes import directory
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.storage import s3_storage, sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

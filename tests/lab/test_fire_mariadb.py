@@ -18,7 +18,7 @@ from holdfast.lab.plan import gateway
 from holdfast.lab.processes import directory
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster, own_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.storage import sftp_storage
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
 from lab.cluster import IGNORED, LabCluster, lab_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_drills import played
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -13,7 +13,7 @@ import pytest
 
 from lab.cluster import LabCluster, own_cluster
 from lab.edges import seconds_until
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_sites import FOLLOWS_S, apart, switch
 from lab.test_tls import renew_all
 

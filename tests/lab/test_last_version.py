@@ -10,8 +10,8 @@ from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
 from lab.cluster import ROOT, LabCluster, spec_of
-from lab.figures import Measured
 from lab.installed import from_commit, run
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

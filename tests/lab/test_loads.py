@@ -22,7 +22,7 @@ from holdfast.runner import authority
 from holdfast.wire.base import UnansweredError
 from holdfast.wire.sql import SqlSession
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 
@@ -85,7 +85,7 @@ def checks(loads: Loads) -> tuple[CheckResult, ...]:
     assert loads.registers
     assert loads.bank
     assert loads.cache
-    # Nobody tells customers at the front door which leader or member it was: these two say so, and nothing more.
+    # Nobody tells customers at the edge which leader or member it was: these two say so, and nothing more.
     told = tuple(each for each in check_ledger(orders) if each.rule not in ("dual primary", "members differ"))
     return (
         *told,

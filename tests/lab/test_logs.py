@@ -12,7 +12,7 @@ from selenium.webdriver.support.expected_conditions import visibility_of_element
 from selenium.webdriver.support.ui import WebDriverWait
 
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -18,7 +18,7 @@ from holdfast.lab import disk, machine, network, processes
 from holdfast.lab.host import PRIVATE_MOUNTS, systemd_host
 from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
 from holdfast.lab.plan import bridge_name, link_name, table_name
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.site import plan_of_two
 from lab.traces import traces
 

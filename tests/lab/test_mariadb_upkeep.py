@@ -9,7 +9,7 @@ import pytest
 from holdfast.components.gluster.build import PROGRAM
 from lab.cluster import LabCluster, own_cluster
 from lab.credentials import all_replaced
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_galera import mark, marks
 from lab.test_hosts import apply, assert_cleared, name_hosts, start_machines
 from lab.test_patch import patch, set_up, suffix

@@ -11,11 +11,11 @@ from uuid import uuid4
 import pytest
 
 from holdfast.components.rsync.build import PORT
-from holdfast.lab import cuts
+from holdfast.lab import partitions
 from holdfast.lab.host import run
 from lab.cluster import LabCluster
 from lab.edges import machines, seconds_until
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
@@ -103,7 +103,7 @@ def test_a_planned_switch_loses_no_upload(sites: LabCluster, measured: Measured)
 
 def test_what_only_a_lost_site_had_is_put_aside_when_it_returns(sites: LabCluster) -> None:
     sites.healthy()
-    run(cuts.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
+    run(partitions.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
     as_app(sites, "a", "echo 1 > last; sync last")
     sites.lab.power_off("a")
     sites.lab.heal()

@@ -14,13 +14,13 @@ from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 
 PERIOD_S = 0.25
 # A machine that stands still must find its connection as it was.
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 TWICE_S = 5.0
 
 
@@ -28,7 +28,9 @@ def monitor_of(cluster: LabCluster) -> Monitor:
     async def open_wire(place: str) -> Wire:
         if place == HYPERVISOR:
             return LocalWire()
-        return await connect(replace(address_of(cluster.file, cluster.design.spec, place), patience_s=PATIENCE_S))
+        return await connect(
+            replace(address_of(cluster.file, cluster.design.spec, place), keepalive_timeout_s=TIMEOUT_S)
+        )
 
     hidden = Vault.beside(cluster.file).hidden()
     return Monitor(cluster.design, open_wire, hidden=hidden, hypervisor=True, period_s=PERIOD_S)

@@ -10,13 +10,13 @@ from holdfast.audit import ports, tls
 from holdfast.runner import agent
 from holdfast.runner.onhost.connect import OPEN, tried
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 
 EDGE = {22, 80, 443}
 # Whether somebody may be reached is the question, not how quickly: a service may just restart.
-PATIENCE_S = 15.0
+TIMEOUT_S = 15.0
 
 
 def taken(cluster: LabCluster, source: str, targets: Iterable[ports.Target]) -> set[ports.Target]:
@@ -47,7 +47,7 @@ def test_every_derived_flow_connects(cluster: LabCluster) -> None:
         (cluster.design.spec.host(each.target).address, each.port) for each in cluster.design.flows if each.transient
     }
     for source in ("", *cluster.hosts):
-        missing, until = ports.expected(cluster.design, source) - transient, time.monotonic() + PATIENCE_S
+        missing, until = ports.expected(cluster.design, source) - transient, time.monotonic() + TIMEOUT_S
         while missing and time.monotonic() < until:
             missing -= taken(cluster, source, missing)
         assert missing == set(), f"from {source or 'outside'}"

@@ -10,8 +10,8 @@ import pytest
 from holdfast.cli.common import cluster_of
 from holdfast.model.event import Event
 from holdfast.model.task import Task
+from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation
-from holdfast.runner.site import RunError
 from lab.cluster import LabCluster
 
 pytestmark = pytest.mark.lab

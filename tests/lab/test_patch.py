@@ -15,7 +15,7 @@ from holdfast.drills.history import Kind, of_kind
 from holdfast.lab.processes import running
 from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
 from lab.customers import Customers
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.updates import KERNEL, after_install, having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

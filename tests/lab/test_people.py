@@ -13,7 +13,7 @@ from holdfast.runner.vault import Vault
 from holdfast.wire.client import asyncssh
 from lab.cluster import LabCluster, lab_cluster, spec_of
 from lab.credentials import all_replaced, opened_by, values_of
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -23,7 +23,7 @@ from lab import inventory
 from lab.cluster import LabCluster, Status, describe, own_cluster, short
 from lab.cuts import COMMAND_S, Case, Command, cases, operator, victims
 from lab.disks import damage, disks
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_patch import suffix
 from lab.tills import MARIADB, MOUNT, POSTGRES, TILLS, Record, Rewind, Till, clients, losses, open_tills, sql, stock
 from lab.updates import having, publish

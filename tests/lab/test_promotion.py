@@ -5,7 +5,7 @@ from typing import NamedTuple
 import pytest
 
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from lab.cluster import own_cluster, spec_of
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.tills import MARIADB
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

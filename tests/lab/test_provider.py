@@ -8,11 +8,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S
-from holdfast.lab import cuts
+from holdfast.lab import partitions
 from holdfast.lab.host import run
 from lab.cluster import LabCluster
 from lab.edges import APP, machines, seconds_until, visit
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -83,7 +83,7 @@ def test_customers_follow_when_the_holder_dies(cloud: LabCluster, measured: Meas
 
 def test_after_two_holders_the_address_leads_to_the_one_that_stays(cloud: LabCluster) -> None:
     _, other = holder_and_other(cloud)
-    run(cuts.cut(cloud.lab.plan, (("a", "b"), ("b", "a"))).inject)
+    run(partitions.cut(cloud.lab.plan, (("a", "b"), ("b", "a"))).inject)
     seconds_until(lambda: routed_to(other))
     cloud.lab.heal()
     holder, other = holder_and_other(cloud)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -6,7 +6,7 @@ import pytest
 
 from lab.cluster import LabCluster
 from lab.customers import Customers
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

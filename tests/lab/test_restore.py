@@ -9,7 +9,7 @@ import pytest
 from holdfast.drills.history import History, Kind, of_kind
 from lab.cluster import LabCluster
 from lab.customers import Customers
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.lab import cuts, machine
+from holdfast.lab import machine, partitions
 from holdfast.lab.host import attempt, run
 from holdfast.lab.lab import Lab, MachinePlan
 from holdfast.lab.plan import bridge_name
 from holdfast.lab.router import ROUND_TRIP_S
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.site import LISTENER, VISITOR, plan_of_two
 from lab.traces import traces
 
@@ -58,7 +58,7 @@ def test_the_other_site_is_a_round_trip_away_and_sees_who_calls(lab: Lab, measur
 
 @pytest.mark.parametrize("direction", [("a", "z"), ("z", "a"), ("", "z")])
 def test_a_cut_parts_the_sites_but_not_the_operator(lab: Lab, direction: tuple[str, str]) -> None:
-    run(cuts.cut(lab.plan, (direction,)).inject)
+    run(partitions.cut(lab.plan, (direction,)).inject)
     assert not visit(lab)
     assert all(machine.answers_ssh(address, 5) for address in (NEAR, FAR))
     lab.heal()

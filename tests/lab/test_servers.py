@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import LabCluster, lab_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.components.gluster.build import MOUNT, PROGRAM, SERVER, VOLUMES
 from lab.cluster import LabCluster, own_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_hosts import apply, name_hosts, start_machines
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]

@@ -14,7 +14,7 @@ from holdfast.model.site_state import IN_CHARGE
 from lab.cluster import LabCluster, own_cluster
 from lab.customers import Customers
 from lab.edges import seconds_until
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 

@@ -11,7 +11,7 @@ import pytest
 from holdfast.lab import freezer
 from holdfast.lab.host import PRIVATE_MOUNTS
 from lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.runner.vault import Vault
 from lab.cluster import KEPT_LAB, LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

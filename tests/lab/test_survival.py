@@ -12,7 +12,7 @@ import pytest
 from holdfast.drills.history import Kind
 from lab.cluster import LabCluster, describe
 from lab.customers import Customers
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

@@ -10,7 +10,7 @@ from holdfast.model.parts import Certificate
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
 

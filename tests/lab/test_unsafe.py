@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster
-from lab.figures import Measured
+from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

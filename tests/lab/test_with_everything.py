@@ -14,7 +14,7 @@ import pytest
 from lab.cluster import IGNORED, KEPT_LAB, ROOT, LabCluster, made_healthy
 from lab.disks import contents, differing
 from lab.edges import seconds_until
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_tls import renew_all
 from lab.tills import (
     LAYERS,

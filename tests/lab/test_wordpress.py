@@ -20,7 +20,7 @@ from urllib.request import HTTPCookieProcessor, HTTPSHandler, Request, build_ope
 import pytest
 
 from lab.cluster import IGNORED, ROOT, LabCluster, lab_cluster, leaders
-from lab.figures import Measured
+from lab.measurements import Measured
 from lab.test_shared_folders import WAIT_S
 from lab.visitors import visitors
 

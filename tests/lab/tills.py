@@ -1,4 +1,4 @@
-"""Orders to both databases and uploads, through the front door; what was acknowledged, and whether it is still there.
+"""Orders to both databases and uploads, through the edge; what was acknowledged, and whether it is still there.
 
 A cluster needs `tests/data/till` beside its file and the `LAYERS` below, then `open_tills` once.
 """
@@ -46,7 +46,7 @@ class Till:
 
     @property
     def domain(self) -> str:
-        """Its name at the front door."""
+        """Its name at the edge."""
         return f"{self.app}.example.org"
 
     def layer(self, edition: int = 0) -> str:

@@ -152,7 +152,7 @@ def _findings(each: Greeting, now: datetime) -> Iterable[AuditFinding]:
             Severity.MEDIUM,
             f"{door} speaks versions of TLS that are given up",
             f"a connection with {' and '.join(each.old)} came about",
-            "holdfast diff shows who changed the front door's settings; holdfast apply brings them back",
+            "holdfast diff shows who changed the edge's settings; holdfast apply brings them back",
             hosts,
         )
 

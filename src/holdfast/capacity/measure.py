@@ -10,8 +10,8 @@ from holdfast.capacity.bottleneck import Bottleneck, bottleneck
 from holdfast.capacity.ramp import Step, knee, next_rate
 from holdfast.capacity.usage import Usage, merged, usage_between
 from holdfast.capacity.visitors import Visitors
+from holdfast.design.cluster_status import Status, what_is_wrong
 from holdfast.design.design import Design
-from holdfast.design.judge import Status, what_is_wrong
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import Injector

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from holdfast.drills.numbers import percentile
+from holdfast.drills.statistics import percentile
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,9 +9,9 @@ from holdfast.capacity.ramp import Step
 from holdfast.capacity.steady import Tally, Visit, tally
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import Issuer, LoadError
-from holdfast.drills.clients.front import PAGES
+from holdfast.drills.clients.customers import PAGES
 from holdfast.drills.history import Outcome
-from holdfast.drills.numbers import percentile
+from holdfast.drills.statistics import percentile
 from holdfast.wire.http import Door
 
 # So long a rate is held. What comes first in it meets caches and connections that are not warm.
@@ -23,7 +23,7 @@ ORDER_EVERY, PRODUCTS = 10, 10
 POLL_S = 0.1
 SETTLED, SETTLED_WITHIN_S = 20, 60.0
 # After so long people give a page up (Nielsen, Usability Engineering, 5.5).
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 
 
 class Visitors:
@@ -43,7 +43,7 @@ class Visitors:
         if self._orders:
             self._pages = PAGES
         for page in self._pages:
-            seen = await shop.visit(self._door, page, PATIENCE_S)
+            seen = await shop.visit(self._door, page, TIMEOUT_S)
             if seen.outcome is not Outcome.OK:
                 raise LoadError(
                     f"GET {page} gives no page, so nothing can be measured: {seen.reason} (--page names another one)"
@@ -75,11 +75,11 @@ class Visitors:
 
     async def stay(self, rate_per_s: float, duration_s: float) -> Tally:
         """Let so many come in a second, however they are served, and count what they saw."""
-        issuer, patience_s = Issuer(), max(PATIENCE_S, 4 * self._limit_s)
+        issuer, timeout_s = Issuer(), max(TIMEOUT_S, 4 * self._limit_s)
         self._visits = []
-        issuer.begin(rate_per_s, partial(self._visit, timeout_s=patience_s), time.monotonic())
+        issuer.begin(rate_per_s, partial(self._visit, timeout_s=timeout_s), time.monotonic())
         await asyncio.sleep(duration_s)
-        await issuer.stop(patience_s + LOST_S, lambda: None)
+        await issuer.stop(timeout_s + LOST_S, lambda: None)
         return self.seen()
 
     def seen(self) -> Tally:

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import bring_about
+from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -18,8 +18,8 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.terminal import YesOption
+from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan, saved_plan
-from holdfast.runner.site import RunError
 
 
 def apply(
@@ -34,7 +34,7 @@ def apply(
     design = open_design(file)
     cluster = cluster_of(file, design, timeout_s, without or ())
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
-    bring_about(cluster, plan, yes or saved is not None, diffs=saved is None, take_over=take_over)
+    apply_plan(cluster, plan, yes or saved is not None, diffs=saved is None, take_over=take_over)
 
 
 def _read_plan(path: Path) -> Plan:

@@ -22,9 +22,9 @@ from holdfast.cli.common import (
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import UnreachableError
 from holdfast.runner.fleet import connect_all
 from holdfast.runner.runs import RESULTS, past_runs, read_json, recorded
-from holdfast.runner.site import UnreachableError
 from holdfast.views.audit import audit_lines, audit_markdown
 from holdfast.views.audit_page import audit_page
 
@@ -40,7 +40,7 @@ def audit(
     """Look for ways into the cluster, and write the report: Markdown, one HTML page, JSON.
 
     It tries every port from this computer and between the servers, and compares them with the design. It looks for
-    known holes and missing updates, secrets that others can read, who may log in, and how the front door speaks TLS.
+    known holes and missing updates, secrets that others can read, who may log in, and how the edge speaks TLS.
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
     design, former = open_design(file), _former(file)

@@ -5,14 +5,14 @@ import asyncio
 from holdfast.cli.common import build_missing, note_newer_source, store
 from holdfast.cli.terminal import confirm, say, show, under_way
 from holdfast.runner.cluster import Cluster, refuse_takeovers
+from holdfast.runner.errors import UnreachableError
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.runner.site import UnreachableError
 from holdfast.views.tables import plan_lines, step_lines
 
 
-def bring_about(
+def apply_plan(
     cluster: Cluster, plan: Plan, yes: bool, diffs: bool, take_over: bool = False, command: str = "apply"
 ) -> None:
     """Show a plan, ask, and make its changes. Raises UnreachableError for hosts that did not answer.

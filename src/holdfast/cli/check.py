@@ -13,7 +13,7 @@ from holdfast.design.load import explain, weaknesses
 from holdfast.design.site_findings import site_findings
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
-from holdfast.views.words import counted
+from holdfast.views.text import counted
 
 
 def check(

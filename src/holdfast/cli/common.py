@@ -19,8 +19,8 @@ from holdfast.model.parts import PICTURE
 from holdfast.model.recipe import contents
 from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.releases import Releases
-from holdfast.runner.site import RunError
 from holdfast.runner.site_switch import in_charge, keepers
 from holdfast.runner.transition import read_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault

@@ -8,8 +8,8 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of
 from holdfast.cli.terminal import say
 from holdfast.model.console import WebConsole
 from holdfast.runner.authority import now
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
-from holdfast.runner.site import RunError
 from holdfast.wire.base import Wire, WireError
 
 NO_PAGE = "no host serves the page: add metrics: {} under layers, and apply"

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import bring_about
+from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -21,16 +21,16 @@ from holdfast.cli.drill_environment import environment_of
 from holdfast.cli.drill_suite import play_named, scenario_named
 from holdfast.cli.lab import new_lab
 from holdfast.cli.terminal import Format, OutputOption, emit, say
+from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
-from holdfast.design.judge import Status
 from holdfast.drills.clients.base import CustomerPace
 from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.priority import going_first
 from holdfast.lab.host import require_lab
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.lock import measuring
-from holdfast.runner.site import RunError
 from holdfast.views.report.story import DemoResult, result_of, story
 
 EXAMPLE = Path(__file__).parents[1] / "demo-files"
@@ -59,7 +59,7 @@ def demo(
     lab = new_lab(file, design)
     lab.up()
     cluster = cluster_of(file, design, timeout_s)
-    bring_about(cluster, asyncio.run(cluster.plan()), yes=True, diffs=False)
+    apply_plan(cluster, asyncio.run(cluster.plan()), yes=True, diffs=False)
     result = _power_cut(file, cluster)
     emit(output, result.as_json(), "\n" + "\n".join(story(result)) + "\n")
     code = Exit.OK if result.kept else Exit.UNKNOWN if result.kept is None else Exit.UNSAFE

@@ -7,11 +7,11 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
-from holdfast.cli.records import move_of, records
+from holdfast.cli.measurements import move_of, records
 from holdfast.cli.terminal import say
 from holdfast.design.load import weaknesses
-from holdfast.design.planning.kept import load_answers, load_prices
 from holdfast.design.planning.propose import assess
+from holdfast.design.planning.saved_answers import load_answers, load_prices
 from holdfast.model.errors import UsageError
 from holdfast.views.description.markdown import description
 from holdfast.views.description.overview import overview_svg

@@ -9,10 +9,10 @@ from rich.console import Group
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, moment_of, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit
-from holdfast.design.judge import HEALTHY
+from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
 from holdfast.runner.diagnosis import diagnose as diagnosed
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.views.diagnosis import diagnosis_lines, present_lines
 from holdfast.views.page import BLANK
 

@@ -19,16 +19,16 @@ from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, lab_obstacle
 from holdfast.model.fault import HYPERVISOR
 from holdfast.runner import authority
+from holdfast.runner.errors import RunError
 from holdfast.runner.lock import measuring
 from holdfast.runner.runs import Run, recorded
-from holdfast.runner.site import RunError
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from holdfast.wire.ssh import connect
 
 # A frozen machine says nothing for as long as it is frozen: its connection must outlive that.
-PATIENCE_S = 150.0
+KEEPALIVE_TIMEOUT_S = 150.0
 
 
 def lab_under(file: Path, design: Design) -> Lab | None:
@@ -56,7 +56,7 @@ def environment_of(file: Path, design: Design) -> Environment:
     async def open_wire(place: str) -> Wire:
         if place == HYPERVISOR:
             return LocalWire()
-        return await connect(replace(address_of(file, design.spec, place), patience_s=PATIENCE_S))
+        return await connect(replace(address_of(file, design.spec, place), keepalive_timeout_s=KEEPALIVE_TIMEOUT_S))
 
     return Environment(
         design=design,

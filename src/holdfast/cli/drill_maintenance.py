@@ -10,8 +10,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from holdfast.cli.common import cluster_of
+from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.design.design import Design, make_design
-from holdfast.design.judge import UNREACHABLE
 from holdfast.design.load import source_digest, source_files
 from holdfast.drills.faults.targets import is_further, offering
 from holdfast.drills.maintenance import Maintenance, UnderWay
@@ -21,10 +21,10 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File
 from holdfast.model.recipe import contents, release_name
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.operation import handover
+from holdfast.runner.errors import GateError, RunError
+from holdfast.runner.operation import switchover_of
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.runner.site import GateError, RunError
 from holdfast.runner.site_switch import in_charge, keepers, switch
 
 GATE_S, SITE_GATE_S = 60.0, 120.0
@@ -188,7 +188,7 @@ async def _switch_over(cluster: Cluster, members: tuple[Member, ...]) -> None:
     design = cluster.design
     site = in_charge(await cluster.observe(keepers(design))) if design.spec.sites else ""
     own = design.at(site).of(members[0].component)
-    await cluster.carry_out(handover(design, members[0].component, "", await cluster.observe(own)))
+    await cluster.carry_out(switchover_of(design, members[0].component, "", await cluster.observe(own)))
 
 
 def _cut_off(_digest: str, folder: Path) -> None:

@@ -28,8 +28,8 @@ from holdfast.drills.record_json import as_json
 from holdfast.drills.scenario import Scenario, other_seed
 from holdfast.host import files
 from holdfast.model.errors import Exit, UsageError
+from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULTS, Run
-from holdfast.runner.site import RunError
 from holdfast.views.report import html, junit, markdown, summary
 from holdfast.views.svg import topology_svg
 

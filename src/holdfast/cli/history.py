@@ -12,10 +12,10 @@ from holdfast.design.design import plain
 from holdfast.model.errors import UsageError
 from holdfast.runner import state
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import connect_all
 from holdfast.runner.plan import saved_plan
 from holdfast.runner.runs import Past, past_runs, read_json
-from holdfast.runner.site import RunError
 from holdfast.views.tables import history_lines, plan_lines
 
 

@@ -20,10 +20,10 @@ from holdfast.cli.common import (
     cluster_of,
     open_design,
 )
+from holdfast.cli.measurements import move_of, records
 from holdfast.cli.progress import Progress
-from holdfast.cli.records import move_of, records
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
-from holdfast.design.planning.kept import load_answers
+from holdfast.design.planning.saved_answers import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
@@ -31,13 +31,13 @@ from holdfast.moving.source import Source
 from holdfast.moving.uploads import Place, Size, look, packed, places_of, send, size_of
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.runs import RESULTS, recorded
-from holdfast.runner.site import RunError
 from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
 from holdfast.views.report.markdown import folded
-from holdfast.views.words import counted, listed
+from holdfast.views.text import counted, listed
 from holdfast.wire.base import WireError
 from holdfast.wire.sql import BulkSession
 

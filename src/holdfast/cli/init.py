@@ -19,12 +19,12 @@ from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
 from holdfast.design.planning.answers import Answers, Hosting, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, Servers, first_file, lab_servers, spec_of, stamped, untouched
-from holdfast.design.planning.kept import ANSWERS_FILE, PRICES_FILE, load_answers, load_prices
 from holdfast.design.planning.prices import PRICES
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.questions import answers_text, checked, understood
+from holdfast.design.planning.saved_answers import ANSWERS_FILE, PRICES_FILE, load_answers, load_prices
 from holdfast.model.errors import Exit, KnownError, UsageError
-from holdfast.model.words import WordError, address, shown
+from holdfast.model.fields import WordError, address, shown
 from holdfast.views.proposal import proposal_lines
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"

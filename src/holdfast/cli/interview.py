@@ -7,7 +7,7 @@ from holdfast.cli.terminal import complain, say, talk
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.questions import QUESTIONS, checked, in_words, matters, understood
 from holdfast.model.errors import StoppedError
-from holdfast.model.words import WordError
+from holdfast.model.fields import WordError
 
 BACK, HELP = "back", "?"
 _HOW = f"Answer in your own units. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."

@@ -29,8 +29,8 @@ from holdfast.drills.clients.endpoints import Application, applications
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError
 from holdfast.model.errors import UsageError
+from holdfast.runner.errors import RunError
 from holdfast.runner.runs import RESULTS, recorded
-from holdfast.runner.site import RunError
 from holdfast.views.capacity import capacity_lines, tally_lines
 from holdfast.views.page import Page
 

@@ -23,12 +23,12 @@ from holdfast.model.updates import TIMEOUT_S, Order, Pending
 from holdfast.runner import patching
 from holdfast.runner.agent import AskError
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import connect_all, each_host, observe
 from holdfast.runner.operation import Operation, Patch
 from holdfast.runner.plan import redacted
-from holdfast.runner.site import RunError, UnreachableError
 from holdfast.views.tables import step_lines
-from holdfast.views.words import clean, counted, listed
+from holdfast.views.text import clean, counted, listed
 from holdfast.wire.base import Wire
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")

@@ -25,9 +25,9 @@ from holdfast.model.errors import Exit, UsageError
 from holdfast.model.parts import Effect
 from holdfast.model.spec import Source, Spec
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import KEPT, Releases
-from holdfast.runner.site import RunError
 from holdfast.views.tables import plan_lines
 
 Line = tuple[str, ...]

@@ -7,7 +7,7 @@ from functools import partial
 
 from holdfast.runner.agent import once
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.wire.base import Wire, WireError
 
 # Arguments: a mark, then the command. Both its outputs come as one, then a line with the mark and its exit code.

@@ -5,7 +5,7 @@ import asyncio
 from holdfast.cli.changes import refuse_silence
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.views.changes import removal_lines
 
 

@@ -8,7 +8,7 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.terminal import say
 from holdfast.design.render import rendered
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 
 
 def render(

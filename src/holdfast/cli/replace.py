@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import bring_about
+from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -16,11 +16,11 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.terminal import YesOption, confirm, say
+from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design
-from holdfast.design.judge import irreplaceable
 from holdfast.model.errors import UsageError
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Address
@@ -63,7 +63,7 @@ def replace(
         forget_layout(cluster.vault.path.parent)
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
-    bring_about(cluster, plan, yes, diffs=False, take_over=take_over, command=command)
+    apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command)
 
 
 def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> None:

@@ -26,12 +26,12 @@ from holdfast.design.design import Design
 from holdfast.model.backup import Backups
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, Moment
 from holdfast.model.task import Task
-from holdfast.model.watch import Reading
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
 from holdfast.runner.operation import NO_BACKUPS, Fit, Operation, files_back, give_back, open_copy, restoration
-from holdfast.runner.site import RunError
 from holdfast.views.tables import step_lines
 from holdfast.wire.base import Address
 

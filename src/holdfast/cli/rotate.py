@@ -17,7 +17,7 @@ from holdfast.model.rotation import Phase
 from holdfast.runner import rotation
 from holdfast.runner.authority import LIFE, RENEW_BEFORE
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.views.tables import plan_lines
 

@@ -8,7 +8,7 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, open_design
 from holdfast.cli.remote_command import as_application, follow
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 
 
 def run(

@@ -10,7 +10,7 @@ import typer
 from holdfast.cli.changes import show_and_perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, say
-from holdfast.design.judge import UNREACHABLE
+from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.model.errors import UsageError
 from holdfast.runner.site_switch import keepers, switch
 

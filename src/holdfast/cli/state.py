@@ -2,7 +2,7 @@
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, cluster_of, open_design
 from holdfast.cli.terminal import out, say
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 
 
 def state_key(file: FileOption = CLUSTER_FILE) -> None:

@@ -9,18 +9,18 @@ from rich.live import Live
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit, out
-from holdfast.design import judge
+from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
 from holdfast.views.tables import status_lines
 
 WATCH_PAUSE_S = 1.0
 HEALTH_CODES = {
-    judge.HEALTHY: Exit.OK,
-    judge.DEGRADED: Exit.DEGRADED,
-    judge.DOWN: Exit.DEGRADED,
-    judge.UNSAFE: Exit.UNSAFE,
-    judge.UNKNOWN: Exit.UNKNOWN,
+    cluster_status.HEALTHY: Exit.OK,
+    cluster_status.DEGRADED: Exit.DEGRADED,
+    cluster_status.DOWN: Exit.DEGRADED,
+    cluster_status.UNSAFE: Exit.UNSAFE,
+    cluster_status.UNKNOWN: Exit.UNKNOWN,
 }
 
 

@@ -9,9 +9,9 @@ from holdfast.cli.changes import perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design, site_in_charge
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
+from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles
-from holdfast.runner.operation import handover
-from holdfast.runner.site import RunError
+from holdfast.runner.operation import switchover_of
 from holdfast.views.tables import step_lines
 
 
@@ -32,7 +32,7 @@ def switchover(
     if to and to not in hosts:
         where = site and f"at {site}, which is in charge, "
         raise RunError(f"{where}{component} does not run on {to}; it runs on {', '.join(hosts)}")
-    operation = handover(design, component, to, asyncio.run(cluster.observe(members)))
+    operation = switchover_of(design, component, to, asyncio.run(cluster.observe(members)))
     for step in operation.steps:
         show(step_lines(step))
     if operation.steps:
@@ -43,7 +43,7 @@ def switchover(
 
 def _leading_engine(design: Design, layer: str) -> str:
     engine = design.serving(layer)
-    if not engine or design.components[engine].leading.handover is None:
-        able = [name for name in design.spec.layers if design.components[design.serving(name)].leading.handover]
+    if not engine or design.components[engine].leading.switchover is None:
+        able = [name for name in design.spec.layers if design.components[design.serving(name)].leading.switchover]
         raise RunError(f"layer {layer} has no leader that can be switched over; these have: {', '.join(able)}")
     return engine

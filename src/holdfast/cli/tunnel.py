@@ -13,7 +13,7 @@ from holdfast.cli.remote_command import as_application
 from holdfast.cli.terminal import out, say
 from holdfast.model.errors import UsageError
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 from holdfast.runner.vault import FOLDER
 from holdfast.wire.base import Wire
 

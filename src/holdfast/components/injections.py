@@ -7,8 +7,8 @@ import json
 from collections.abc import Callable
 
 from holdfast.model.fault import Argv, Evidence, Injection
+from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
-from holdfast.model.watch import Output
 
 # systemd tells of an end a moment after it; what is older is another drill's.
 _RECENT = "--since=-20s"

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from holdfast.components import registry
 from holdfast.design import bind
-from holdfast.design.fit import closed
+from holdfast.design.layer_conflicts import closed
 from holdfast.design.outgoing import outgoing
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
@@ -234,7 +234,7 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
         services=() if engine.system else tuple(name for name in units if name.endswith(".service")),
         roles=leading.roles,
         standby_roles=leading.standby_roles,
-        handover=leading.handover(context, "") if leading.handover and len(context.peers) > 1 else None,
+        switchover=leading.switchover(context, "") if leading.switchover and len(context.peers) > 1 else None,
         drain_host=engine.drain_host(context),
     )
 
@@ -259,10 +259,10 @@ def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> t
     return tuple(fault for site, each in placed for fault in each.component.rules.check(site, each.layer))
 
 
-def foresee(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a valid spec, as every engine sees them; with sites, those of the first one."""
     spec = spec.by_site[0]
     instances = bind.place(spec, registry() if components is None else components)
-    own = (finding for each in instances.values() for finding in each.component.rules.foresee(spec, each.layer))
+    own = (finding for each in instances.values() for finding in each.component.rules.weaknesses(spec, each.layer))
     # Engines say the same of each layer that is one in the file.
     return tuple(dict.fromkeys((*own, *closed(spec, instances))))

@@ -17,9 +17,9 @@ from pydantic import (
     WithJsonSchema,
 )
 
+from holdfast.model.fields import Address, WordError, matching, shown
 from holdfast.model.spec import Durability, SitePromises
 from holdfast.model.ssh_keys import public_key
-from holdfast.model.words import Address, WordError, matching, shown
 
 CLUSTER_NAME = "[a-z][a-z0-9-]{0,30}"
 HOST_NAME = "[a-z]([a-z0-9-]{0,61}[a-z0-9])?"

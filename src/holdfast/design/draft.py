@@ -8,16 +8,16 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from holdfast.design import rules
+from holdfast.design.cache_per_app import shared_out
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry
 from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.schema import engines, keys_at, schema
-from holdfast.design.settle import settle
-from holdfast.design.shares import shared_out
 from holdfast.design.sites import site_faults, unfit, with_sites
-from holdfast.design.wording import Fault, Known, once
+from holdfast.design.validate import settle
+from holdfast.design.validation_messages import Fault, Known, once
 from holdfast.model.contract import Component
+from holdfast.model.fields import shown
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec, Ssh
-from holdfast.model.words import shown
 
 _STAND_INS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 

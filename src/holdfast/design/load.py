@@ -16,18 +16,18 @@ from pathlib import Path
 from types import MappingProxyType
 
 from holdfast.components import registry
-from holdfast.design.design import foresee
+from holdfast.design.design import weaknesses as spec_weaknesses
 from holdfast.design.errors import Located, SourceError, SpecError, did_you_mean, nearest
 from holdfast.design.explain import Setting, settings
 from holdfast.design.parse import given, located, parse
 from holdfast.design.user_files import judged
-from holdfast.design.wording import where
+from holdfast.design.validation_messages import where
 from holdfast.model.contract import Component
+from holdfast.model.fields import shown
 from holdfast.model.parts import GIVEN
 from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
 from holdfast.model.spec import Finding, Problem, Source, Spec
-from holdfast.model.words import shown
 
 # The registry when there are none.
 Components = Mapping[str, Component] | None
@@ -94,7 +94,7 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, those of the files that it names included."""
     papers = (each for each in _papers(path, spec, components) if isinstance(each, Finding))
-    return (*foresee(spec, components), *papers)
+    return (*spec_weaknesses(spec, components), *papers)
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:

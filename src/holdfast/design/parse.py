@@ -9,12 +9,12 @@ from holdfast.components import registry
 from holdfast.design import bind, yamltext
 from holdfast.design.draft import Draft, draft
 from holdfast.design.errors import Located, SourceError, SpecError, nearest
-from holdfast.design.fit import misfits
-from holdfast.design.wording import Fault, where
+from holdfast.design.layer_conflicts import misfits
+from holdfast.design.validation_messages import Fault, where
 from holdfast.design.yamltext import Node, Path
 from holdfast.model.contract import Component, Instance
+from holdfast.model.fields import shown
 from holdfast.model.spec import Layer, Problem, Source, Spec
-from holdfast.model.words import shown
 
 # Path beside the file, name of the layer → digest.
 ReadSource = Callable[[str, str], str]

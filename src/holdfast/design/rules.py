@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.document import PromisesEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.wording import Fault
+from holdfast.design.validation_messages import Fault
 from holdfast.model.spec import Durability
 
 Addresses = Mapping[str, str]

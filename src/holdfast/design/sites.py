@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 from holdfast.design import rules
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.wording import Fault
+from holdfast.design.validation_messages import Fault
 from holdfast.model.contract import Component
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 

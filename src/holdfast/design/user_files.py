@@ -5,8 +5,8 @@ from datetime import datetime
 
 from holdfast.design.errors import SourceError
 from holdfast.model.contract import Component
+from holdfast.model.fields import shown
 from holdfast.model.spec import Finding, Problem, Spec
-from holdfast.model.words import shown
 
 ReadText = Callable[[str], str]
 

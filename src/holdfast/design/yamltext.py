@@ -22,7 +22,7 @@ from ruamel.yaml.events import (
 from ruamel.yaml.reader import ReaderError
 
 from holdfast.design.errors import Located
-from holdfast.model.words import shown
+from holdfast.model.fields import shown
 
 MAX_DEPTH = 32
 MAX_NODES = 20_000

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from holdfast.design.judge import HEALTHY, Status, judge, what_is_wrong
+from holdfast.design.cluster_status import HEALTHY, Status, judge, what_is_wrong
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.clients.endpoints import applications
 from holdfast.drills.clients.loads import Loads
@@ -17,9 +17,9 @@ from holdfast.drills.faults.targets import TargetError, resolve
 from holdfast.drills.history import History, Kind, without_application
 from holdfast.drills.maintenance import MaintenanceResult, MaintenanceRun
 from holdfast.drills.monitoring.monitor import Monitor, Observations
-from holdfast.drills.numbers import kept_up, steady, successes
 from holdfast.drills.record import InjectedFault
 from holdfast.drills.scenario import PlannedFault, Scenario
+from holdfast.drills.statistics import kept_up, steady, successes
 from holdfast.model.fault import HYPERVISOR, Injection, Targets
 
 # The ways in on which nothing may be lost, and those that count where there is none of them.

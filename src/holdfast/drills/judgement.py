@@ -8,8 +8,8 @@ from holdfast.design.design import Design
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
 from holdfast.drills.check.ledger import check_ledger
+from holdfast.drills.check.lost_tail import lost_tail, recovery_point_s, without_tail
 from holdfast.drills.check.register import check_register
-from holdfast.drills.check.tail import lost_tail, recovery_point_s, without_tail
 from holdfast.drills.check.values import LedgerHistory
 from holdfast.drills.check.verdict import overall
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
@@ -156,7 +156,7 @@ def without_writes(reads: int, confirmed: bool, *, anybody: bool) -> tuple[Verdi
 def recovers_in_time(
     paths: Sequence[PathNumbers], rto_s: float, writes_from_s: float | None = None, room: float = 1.0
 ) -> tuple[Promise, ...]:
-    """Compare the longest gaps of what clients do at the front door with the promised time to recover.
+    """Compare the longest gaps of what clients do at the edge with the promised time to recover.
 
     ``writes_from_s``: when the time for writes begins to count, for a drill in which they must stop until then.
     ``room``: how many times as long it may take on a busy computer.
@@ -200,14 +200,14 @@ def writing_stops(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promis
 
 
 def no_request_fails(requests: Mapping[str, History]) -> tuple[Promise, ...]:
-    """Count the requests at the front door that got no good answer; one that a customer repeated has failed too."""
+    """Count the requests at the edge that got no good answer; one that a customer repeated has failed too."""
     failed, made = _front_tries(requests)
     verdict = Verdict.BROKEN if failed else Verdict.KEPT if made else Verdict.UNKNOWN
     return (Promise("no request fails", "0 failed", f"{failed} failed of {made}", verdict),)
 
 
 def _front_tries(requests: Mapping[str, History]) -> tuple[int, int]:
-    """Return how many requests at the front door failed, and how many were made."""
+    """Return how many requests at the edge failed, and how many were made."""
     wanted = (WRITE_PATHS[0], *READ_PATHS)
     front = [history for path, history in requests.items() if without_application(path) in wanted]
     failed = sum(each.failed_tries for history in front for each in history)

@@ -76,15 +76,15 @@ class MaintenanceRun:
             self._on_change()
         self.under_way.set()
 
-    async def undo(self, patience_s: float) -> None:
+    async def undo(self, timeout_s: float) -> None:
         """Undo what was begun, once; what cannot be undone is told in the result.
 
-        ``patience_s``: how long one that was cut off may take to end, so that it gives its locks back first.
+        ``timeout_s``: how long one that was cut off may take to end, so that it gives its locks back first.
         """
         maintenance, self._maintenance = self._maintenance, None
         if maintenance is None or maintenance.undo is None or self._task is None:
             return
-        await asyncio.wait([self._task], timeout=patience_s)
+        await asyncio.wait([self._task], timeout=timeout_s)
         try:
             await maintenance.undo()
         except Exception as error:

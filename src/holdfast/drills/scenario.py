@@ -39,7 +39,7 @@ class Scenario:
     healing.
     ``stays``: nobody else may take the lead of the database.
     ``pause_s``: of maintenance alone, the longest pause that clients may feel, where it is shorter than the promised
-    time to recover; and then no request at the front door may fail. 0: as promised for faults.
+    time to recover; and then no request at the edge may fail. 0: as promised for faults.
     ``both_sites``: it needs two sites, and has clients at both. Words for hosts always mean the site in charge.
     """
 

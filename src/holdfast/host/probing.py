@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import Any
 
 from holdfast.host import commands
-from holdfast.model.watch import PATIENCE, Output, Probe, Reading, reading_of, worst
+from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, reading_of, worst
 
 
 def probe_of(settings: Mapping[str, Any]) -> Probe:
@@ -29,7 +29,9 @@ def answers(probes: Sequence[Probe]) -> list[Output]:
         first = list(pool.map(answer, probes))
     # All at once: however many hang, whoever asked this host still gets its answer.
     with ThreadPoolExecutor(len(probes) or 1) as pool:
-        return list(pool.map(lambda probe, said: answer(probe, PATIENCE) if said.late else said, probes, first))
+        return list(
+            pool.map(lambda probe, said: answer(probe, RETRY_TIMEOUT_FACTOR) if said.late else said, probes, first)
+        )
 
 
 def readings(probes: Iterable[Mapping[str, Any]]) -> dict[str, Reading]:

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Sequence
 
-from holdfast.lab import cuts, disk, freezer, power, power_on, slow_disk, slow_link
-from holdfast.lab.cuts import Cut
+from holdfast.lab import disk, freezer, partitions, power, power_on, slow_disk, slow_link
 from holdfast.lab.host import attempt, lab_obstacle
+from holdfast.lab.partitions import Cut
 from holdfast.lab.plan import LabError, LabPlan
 from holdfast.lab.processes import directory
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 
 class LabHypervisor:
@@ -41,7 +41,7 @@ class LabHypervisor:
         Its processes are frozen. Its frames are dropped too: the kernel of this computer is also the machine's, and
         would go on answering for it.
         """
-        name, silence = self.plan.name, cuts.silence(self.plan, host)
+        name, silence = self.plan.name, partitions.silence(self.plan, host)
         shown = Evidence(
             freezer.argv("show", name, host), _said(freezer.FROZEN, f"all processes of {host} are frozen")
         )
@@ -57,18 +57,18 @@ class LabHypervisor:
 
         SSH between this computer and a machine's own address always passes.
         """
-        return _cut(cuts.cut(self.plan, directions))
+        return _cut(partitions.cut(self.plan, directions))
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop that share of all frames to and from hosts, at random."""
-        return _cut(cuts.lose(self.plan, hosts, percent))
+        return _cut(partitions.lose(self.plan, hosts, percent))
 
     def drop(self, host: str, protocol: str) -> Injection:
         """Drop frames of one protocol to and from a host: ``vrrp``, ``arp`` or ``dns``.
 
         Of ``arp`` the machine's own address stays known to this computer, for SSH.
         """
-        return _cut(cuts.drop(self.plan, host, protocol))
+        return _cut(partitions.drop(self.plan, host, protocol))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``."""
@@ -144,7 +144,9 @@ def _lacks_nft(plan: LabPlan) -> str:
     """Let the kernel judge a table with all matches that are used, without putting it in force."""
     host = plan.machines[0].name
     rules = (
-        cuts.lose(plan, (host,), 50).rules + cuts.drop(plan, host, "vrrp").rules + cuts.drop(plan, host, "dns").rules
+        partitions.lose(plan, (host,), 50).rules
+        + partitions.drop(plan, host, "vrrp").rules
+        + partitions.drop(plan, host, "dns").rules
     )
     tried = attempt(Cut(plan.name, "try", rules).tried)
     return "" if tried.returncode == 0 else f"nft refuses rules for bridges: {tried.stderr.strip().splitlines()[0]}"

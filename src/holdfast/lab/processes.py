@@ -10,7 +10,7 @@ from holdfast.lab.host import LABS
 # The option of nspawn by which a machine is recognised.
 ROOT_OPTION = b"--directory="
 # How often, and how long at most, a process without arguments is looked at again.
-AGAIN_S, PATIENCE_S = 0.005, 1.0
+AGAIN_S, TIMEOUT_S = 0.005, 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ def arguments(pid: int) -> list[bytes]:
     While it becomes another program a process has none either, on a slow disk for longer: a machine that was just
     starting would seem to have died. So those of a process with a program are waited for.
     """
-    until = time.monotonic() + PATIENCE_S
+    until = time.monotonic() + TIMEOUT_S
     while not (text := _read(f"/proc/{pid}/cmdline")) and time.monotonic() < until:
         status = parse_status(_read(f"/proc/{pid}/status").decode(errors="replace"))
         if status is None or not status.program:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 _LONGEST = 120
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 
 @dataclass(frozen=True, slots=True)

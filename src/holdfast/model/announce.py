@@ -4,7 +4,7 @@ from typing import Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
-from holdfast.model.words import Address, PackageName, ShellCommand, WordError
+from holdfast.model.fields import Address, PackageName, ShellCommand, WordError
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"

@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
+from holdfast.model.probes import Output
 from holdfast.model.task import Task
-from holdfast.model.watch import Output
 
 # Where every server keeps the cluster's sealed state.
 STATE = "/var/lib/holdfast/state"

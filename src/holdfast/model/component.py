@@ -6,10 +6,10 @@ from typing import Generic, Literal, TypeGuard, TypeVar
 
 from holdfast.model.member import Member
 from holdfast.model.outgoing import Outgoing, UntrustedUser
+from holdfast.model.probes import Probe
 from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.task import Task
 from holdfast.model.terms import Terms
-from holdfast.model.watch import Probe
 
 Protocol = Literal["tcp", "udp", "vrrp"]
 T = TypeVar("T", bound=Terms)
@@ -183,7 +183,7 @@ class Drain:
 class Neighbour:
     """A member on the same host, as somebody knows it who looks after it. ``vital``: customers depend on it.
 
-    ``services``: those that it runs, unless it is part of the system. ``handover``: None when nobody could take its
+    ``services``: those that it runs, unless it is part of the system. ``switchover``: None when nobody could take its
     lead. For the rest, see `Leading` and `Component`.
     """
 
@@ -193,5 +193,5 @@ class Neighbour:
     services: tuple[str, ...]
     roles: tuple[str, ...]
     standby_roles: tuple[str, ...]
-    handover: Task | None
+    switchover: Task | None
     drain_host: Drain | None

@@ -16,12 +16,12 @@ from holdfast.model.member import Member
 from holdfast.model.note import Note
 from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part
+from holdfast.model.probes import Probe, Reading, Watch
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, Prepared, Search
 from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
-from holdfast.model.watch import Probe, Reading, Watch
 
 HostCommand = Callable[[Context, Host], tuple[str, ...]]
 _AWAY = while_one_is_left("it is away")
@@ -31,7 +31,7 @@ _AWAY = while_one_is_left("it is away")
 class Rules:
     """What only the engine knows of a spec: `holdfast check`.
 
-    - ``check``: errors. ``foresee``: weaknesses. ``notes``: what `holdfast describe` says about the layer.
+    - ``check``: errors. ``weaknesses``: weaknesses. ``notes``: what `holdfast describe` says about the layer.
     - ``outage``: what customers notice when some of its members fail at once, by the rules that it follows itself.
     - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
       their texts, by option. Nothing of them is in the design.
@@ -39,7 +39,7 @@ class Rules:
     """
 
     check: Callable[[Spec, Layer], tuple[Problem, ...]] = lambda _spec, _layer: ()
-    foresee: Callable[[Spec, Layer], tuple[Finding, ...]] = lambda _spec, _layer: ()
+    weaknesses: Callable[[Spec, Layer], tuple[Finding, ...]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _AWAY
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}
     examine: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (
@@ -55,7 +55,7 @@ class Leading:
 
     - ``roles``: those of whoever leads. ``standby_roles``: those that it relies on; while fewer members have one than
       before a change, no other member is interrupted.
-    - ``handover``: the task by which a member gives its lead to a host; "": to any.
+    - ``switchover``: the task by which a member gives its lead to a host; "": to any.
     - ``violations``: states of all members together that are unsafe, such as two leaders.
     - ``irreplaceable``: from the readings of all others, why an empty member may not take the place of one now: a
       quorum or the last copy of data would be lost. "" when it may.
@@ -66,7 +66,7 @@ class Leading:
 
     roles: tuple[str, ...] = ()
     standby_roles: tuple[str, ...] = ()
-    handover: Callable[[Context, str], Task] | None = None
+    switchover: Callable[[Context, str], Task] | None = None
     violations: Callable[[Mapping[Member, Reading]], tuple[str, ...]] = lambda _readings: ()
     irreplaceable: Callable[[Mapping[Member, Reading]], str] = lambda _others: ""
     begin_term: Callable[[Term], tuple[str, ...]] | None = None

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 Argv = tuple[str, ...]
 # The place of injections that come from under the machines (power, cables, disks): only a lab has it.

@@ -7,9 +7,9 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 from holdfast.model.alert import Alert
+from holdfast.model.fields import matching
 from holdfast.model.spec import Options, Spec
 from holdfast.model.terms import Terms
-from holdfast.model.words import matching
 
 UserName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9-]{0,31}", "a name of small letters, digits and '-'"))]
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from holdfast.model.component import Neighbour
 from holdfast.model.parts import Directory, Effect, File, Part, literal
+from holdfast.model.probes import Probe
 from holdfast.model.templates import module, program, submodules
-from holdfast.model.watch import Probe
 
 LIBRARY = "/usr/local/lib/holdfast"
 PROBES = "/etc/holdfast/probes.json"

@@ -1,6 +1,6 @@
 """How a text arrives unchanged, as one word: one function for each language that components write.
 
-JSON has `json.dumps`. What a text must be at all is said in `model/words.py`.
+JSON has `json.dumps`. What a text must be at all is said in `model/fields.py`.
 """
 
 import shlex

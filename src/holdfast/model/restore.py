@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from holdfast.model.errors import KnownError
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 # What may be wanted instead of a moment: the newest there is, the state before the last restore, and the one before
 # something was dropped.

@@ -9,8 +9,8 @@ from zlib import crc32
 from pydantic import BaseModel, ConfigDict, Field
 
 from holdfast.model.announce import Announce
+from holdfast.model.fields import Address, BodySize, Interface, SiteName, SubFolder
 from holdfast.model.rotation import Phase
-from holdfast.model.words import Address, BodySize, Interface, SiteName, SubFolder
 
 # What an application names that wants no cache.
 NO_CACHE = "none"

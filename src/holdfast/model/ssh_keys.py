@@ -6,7 +6,7 @@ from hashlib import sha256
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
-from holdfast.model.words import WordError
+from holdfast.model.fields import WordError
 
 
 def public_key(line: str) -> str:

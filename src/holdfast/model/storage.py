@@ -6,8 +6,8 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
+from holdfast.model.fields import matching
 from holdfast.model.spec import Layer, Options, Spec
-from holdfast.model.words import matching
 
 Word = Annotated[str, AfterValidator(matching("[!-~]+", "one word"))]
 Bucket = Annotated[str, AfterValidator(matching("[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", "the name of a bucket"))]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading
+from holdfast.model.probes import Reading
 
 # Which members are still late, as they are read.
 Late = Callable[[Mapping[Member, Reading]], Iterable[Member]]

@@ -87,7 +87,7 @@ class HttpTerms(Terms):
 class BalancerTerms(Terms):
     """Who finds a server of an application for each request, on every edge host.
 
-    ``sockets``: where the front door of the same host comes. ``changing``: a file that is there while servers are
+    ``sockets``: where the edge of the same host comes. ``changing``: a file that is there while servers are
     changed one by one.
     """
 
@@ -98,7 +98,7 @@ class BalancerTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class EntryTerms(Terms):
-    """The front door. Whoever asks ``live_path`` under ``live_name`` at ``live_port`` learns whether it works.
+    """The edge. Whoever asks ``live_path`` under ``live_name`` at ``live_port`` learns whether it works.
 
     ``certificate`` and ``key``: its own files, for as long as no authority has given it better ones.
     """
@@ -123,7 +123,7 @@ class PublicCertificateTerms(Terms):
 
 
 class RelayTerms(Terms):
-    """Where a front door takes the requests that the other site passes on."""
+    """Where an edge takes the requests that the other site passes on."""
 
     kind = "relay"
 

@@ -13,11 +13,11 @@ from holdfast.model.quoting import systemd_value
 from holdfast.model.recipe import Recipe, contents, places
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError
-from holdfast.runner.delivery import Tell, send_pieces
+from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import FOLDER
 from holdfast.runner.onhost.pieces import PIECE
 from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, packed, pieces_of, split
-from holdfast.runner.site import RunError
+from holdfast.runner.send_archive import Tell, send_pieces
 from holdfast.wire.base import Wire
 
 # What a server sends goes to all others: one that was taken over is not to reach them that way.

@@ -8,8 +8,8 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
+from holdfast.design.cluster_status import NOT_ASKED, Status, judge
 from holdfast.design.design import Design
-from holdfast.design.judge import NOT_ASKED, Status, judge
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.backup import Backups
 from holdfast.model.errors import KnownError
@@ -17,20 +17,21 @@ from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
+from holdfast.model.probes import Output, Reading
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, NoMomentError
-from holdfast.model.watch import Output, Reading
-from holdfast.runner import authority, builds, converge, fitting, logs, patching, remote_tasks, removal, state
+from holdfast.runner import authority, builds, converge, logs, patching, post_restore, remote_tasks, removal, state
 from holdfast.runner.builds import Build
-from holdfast.runner.causes import explained
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, observe, survey
 from holdfast.runner.gate import roles_of
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import Fit, Operation, Patch, Restart
 from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
+from holdfast.runner.root_causes import explained
 from holdfast.runner.runs import Run, recorded
-from holdfast.runner.site import RunError, Site, UnreachableError
 from holdfast.runner.state import Joined
 from holdfast.runner.transition import Reach, Transition, forget_layout
 from holdfast.runner.vault import Vault
@@ -140,7 +141,7 @@ class Cluster:
     async def prepared(self, component: str) -> Mapping[str, datetime]:
         """Return for which releases an application's data were made ready, and when; nothing when nobody can tell."""
         async with self._fleet() as fleet:
-            return await fitting.prepared(self.design, fleet, component) or {}
+            return await post_restore.prepared(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
         """Return the alerts that are in force, urgent ones first. Raises RunError when nobody can tell."""
@@ -221,35 +222,35 @@ class Cluster:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
         with recorded(self.file, operation.command, self.design.digest) as run:
-            async with self._site(run, operation.command) as site:
+            async with self._context(run, operation.command) as ctx:
                 for step in operation.steps:
                     match step:
                         case Plan():
                             run.write("plan.json", step.as_json())
-                            await self._converge(site, step, operation.command, begin)
+                            await self._converge(ctx, step, operation.command, begin)
                         case Restart():
-                            await converge.restart(site, step.component)
+                            await converge.restart(ctx, step.component)
                         case Fit():
-                            await fitting.fit(site, step)
+                            await post_restore.fit(ctx, step)
                         case Patch():
-                            await patching.carry_out(site, step, self.connect)
+                            await patching.carry_out(ctx, step, self.connect)
                         case _:
-                            await remote_tasks.carry_out(site, step)
+                            await remote_tasks.carry_out(ctx, step)
                 if any(isinstance(step, Plan) for step in operation.steps):
                     Releases.beside(self.file).settle()
                 # The history that the servers keep has this run with its end.
                 run.end("done")
-                await self._keep_state(site, operation.command)
+                await self._keep_state(ctx, operation.command)
 
     async def remove(self) -> None:
         """Take the cluster off its servers; the data stays. Raises LockedError, RunError."""
         with recorded(self.file, "remove", self.design.digest) as run:
-            async with self._site(run, "remove") as site:
-                await removal.remove_cluster(site)
+            async with self._context(run, "remove") as ctx:
+                await removal.remove_cluster(ctx)
         forget_layout(self.vault.path.parent)
 
-    async def _converge(self, site: Site, plan: Plan, command: str, begin: Callable[[], None]) -> None:
-        fresh = await self._plan_on(site.fleet)
+    async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
+        fresh = await self._plan_on(ctx.fleet)
         if silent := [f"{host}: {why}" for host, why in fresh.unreachable.items()]:
             # Their changes are missing from it, which does not mean that they are no longer needed.
             raise UnreachableError("\n".join([*silent, "the plan could not be checked, so it was not begun"]))
@@ -258,30 +259,30 @@ class Cluster:
         # Packing a large release takes longer than servers keep the lock of somebody who is silent.
         await asyncio.to_thread(begin)
         # Before the servers get new secrets: should this computer be lost meanwhile, nobody else would have them.
-        await self._keep_state(site, command)
+        await self._keep_state(ctx, command)
         keep = partial(self._keep_state, command=command)
-        await self._transition().carry_out(site, fresh, command, self._values, keep)
+        await self._transition().carry_out(ctx, fresh, command, self._values, keep)
         if not self.vault.is_apart:
-            await self._part(site, command)
+            await self._part(ctx, command)
 
-    async def _part(self, site: Site, command: str) -> None:
+    async def _part(self, ctx: RunContext, command: str) -> None:
         """Once every server has a certificate for each purpose, have none accept the one of earlier versions."""
-        rest = await self._plan_on(site.fleet)
+        rest = await self._plan_on(ctx.fleet)
         if self.vault.is_apart:
-            site.say("every server has its new certificates: from now on each opens one thing only")
-            await self._keep_state(site, command)
-            await converge.apply(replace(site, values=self._values()), rest)
+            ctx.say("every server has its new certificates: from now on each opens one thing only")
+            await self._keep_state(ctx, command)
+            await converge.apply(replace(ctx, values=self._values()), rest)
 
-    async def _keep_state(self, site: Site, command: str) -> None:
+    async def _keep_state(self, ctx: RunContext, command: str) -> None:
         """Save the vault, and bring the copies of the state up to date that the servers keep."""
         key = self.vault.recovery_key
         self.vault.save()
-        failures = await state.keep(self.design, site.fleet, self.vault.path.parent, key, command)
+        failures = await state.keep(self.design, ctx.fleet, self.vault.path.parent, key, command)
         for host, why in failures.items():
-            site.say(f"{host} keeps an older copy of the cluster's state: {why}")
+            ctx.say(f"{host} keeps an older copy of the cluster's state: {why}")
 
     @asynccontextmanager
-    async def _site(self, run: Run, command: str) -> AsyncIterator[Site]:
+    async def _context(self, run: Run, command: str) -> AsyncIterator[RunContext]:
         def tell(event: Event) -> None:
             run.note(event)
             self.tell(event)
@@ -297,16 +298,16 @@ class Cluster:
             values = self._values()
             packed = Releases.beside(self.file).packed
             hidden = self.vault.hidden()
-            site = Site(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
+            ctx = RunContext(self.design, fleet, values, self.vault.id, packed, tell, self.gate_timeout_s, hidden)
             for host, task in left.items():
-                await remote_tasks.follow(site, host, task)
+                await remote_tasks.follow(ctx, host, task)
             try:
-                yield site
+                yield ctx
             except RunError as error:
                 if stamps:
                     # Colleagues must find failures in the history, too.
                     run.end(f"failed: {error}")
-                    await self._keep_state(site, command)
+                    await self._keep_state(ctx, command)
                 raise
 
     @asynccontextmanager

@@ -11,17 +11,18 @@ from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
-from holdfast.model.watch import Reading, State
-from holdfast.runner import agent, delivery
+from holdfast.model.probes import Reading, State
+from holdfast.runner import agent, send_archive
 from holdfast.runner.agent import AskError
+from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained
+from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, look
 from holdfast.runner.gate import lasting, let_finish, observe_only, standbys, wait_for, wait_for_standbys
 from holdfast.runner.manifest import to_act
 from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
 from holdfast.runner.releases import pieces_of
 from holdfast.runner.remote_tasks import carry_out, run_once
-from holdfast.runner.site import GateError, RunError, Site
 from holdfast.wire.base import Wire, WireError
 
 # What was done once for all members: component and key.
@@ -32,16 +33,16 @@ Requests = dict[str, list[tuple[Member, list[Part]]]]
 ROUNDS = 5
 
 
-async def apply(site: Site, plan: Plan) -> None:
+async def apply(ctx: RunContext, plan: Plan) -> None:
     """Make the changes of a plan. Raises RunError at the first that fails; running it again goes on from there."""
-    await prepare(site, plan)
-    await take_over(site, plan)
-    await _deliver(site, plan)
-    stages = stages_from_first_change(site.design, plan)
-    readings = await observe_only(site, tuple(member for stage in stages for member in _members(site, stage)))
+    await prepare(ctx, plan)
+    await take_over(ctx, plan)
+    await _deliver(ctx, plan)
+    stages = stages_from_first_change(ctx.design, plan)
+    readings = await observe_only(ctx, tuple(member for stage in stages for member in _members(ctx, stage)))
     for stage in stages:
-        await _apply_stage(site, stage, readings)
-    await _finish(site, plan)
+        await _apply_stage(ctx, stage, readings)
+    await _finish(ctx, plan)
 
 
 def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...], ...]:
@@ -50,41 +51,41 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
     return tuple(dropwhile(changed.isdisjoint, design.stages))
 
 
-async def bring(site: Site, component: str) -> None:
+async def bring(ctx: RunContext, component: str) -> None:
     """Bring the members of one component to the design, and nothing else. Raises RunError."""
-    members = _members(site, (component,))
-    changes = (each for own in (await stage_changes(site, members)).values() for each in own)
-    plan = Plan(site.design.spec.name, site.design.digest, tuple(changes))
-    await prepare(site, plan)
-    await _deliver(site, plan)
-    await _apply_stage(site, (component,), await observe_only(site, members))
+    members = _members(ctx, (component,))
+    changes = (each for own in (await stage_changes(ctx, members)).values() for each in own)
+    plan = Plan(ctx.design.spec.name, ctx.design.digest, tuple(changes))
+    await prepare(ctx, plan)
+    await _deliver(ctx, plan)
+    await _apply_stage(ctx, (component,), await observe_only(ctx, members))
 
 
-async def prepare(site: Site, plan: Plan) -> None:
+async def prepare(ctx: RunContext, plan: Plan) -> None:
     """Write the early files and install all packages of a host in one go, before any engine is configured."""
-    requests = _wanted(site, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
+    requests = _wanted(ctx, plan, lambda part: isinstance(part, Package) or (isinstance(part, File) and part.early))
     hosts = [host for host, own in requests.items() if any(isinstance(part, Package) for _, ps in own for part in ps)]
     if hosts:
-        site.say(f"installing packages on {', '.join(hosts)}")
-    await act_on_hosts(site, requests)
+        ctx.say(f"installing packages on {', '.join(hosts)}")
+    await act_on_hosts(ctx, requests)
 
 
-async def _deliver(site: Site, plan: Plan) -> None:
+async def _deliver(ctx: RunContext, plan: Plan) -> None:
     """Bring new releases to all hosts at once: nobody is out of use while one is on its way.
 
     A damaged one that is live waits for its member's turn.
     """
     quiet = replace(plan, changes=tuple(change for change in plan.changes if not _interrupts([change])))
-    await act_on_hosts(site, _wanted(site, quiet, lambda part: isinstance(part, Archive)))
+    await act_on_hosts(ctx, _wanted(ctx, quiet, lambda part: isinstance(part, Archive)))
 
 
-def _wanted(site: Site, plan: Plan, chosen: Callable[[Part], bool]) -> Requests:
+def _wanted(ctx: RunContext, plan: Plan, chosen: Callable[[Part], bool]) -> Requests:
     """Return the parts of some kind that a plan changes."""
     changed = {(change.member, change.key) for change in plan.changes}
     parts = {
         member: [part for part in own if chosen(part) and (member, key_of(part)) in changed]
-        for member, own in site.design.parts.items()
-        if member.host in site.fleet.wires
+        for member, own in ctx.design.parts.items()
+        if member.host in ctx.fleet.wires
     }
     return _by_host(parts)
 
@@ -97,68 +98,68 @@ def _by_host(parts: Mapping[Member, list[Part]]) -> Requests:
     return found
 
 
-async def take_over(site: Site, plan: Plan) -> None:
+async def take_over(ctx: RunContext, plan: Plan) -> None:
     """End what runs in the place of ours; that was agreed to."""
-    for host, wire in site.fleet.wires.items():
+    for host, wire in ctx.fleet.wires.items():
         own = [each.key.removeprefix(FOREIGN) for each in plan.takeovers if each.member.host == host]
         if own:
-            site.say(f"{host}: stopping {', '.join(own)} for good")
-            await act(site, host, wire, {"stop": own})
+            ctx.say(f"{host}: stopping {', '.join(own)} for good")
+            await act(ctx, host, wire, {"stop": own})
 
 
-async def _apply_stage(site: Site, stage: Sequence[str], before: Mapping[Member, Reading]) -> None:
+async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Member, Reading]) -> None:
     """Make the changes of a stage in rounds, looking anew each time: one change may bring another about.
 
     (A parameter that is written needs a restart, and only the engine knows.) What interrupts nobody goes first.
     """
-    members = _members(site, stage)
+    members = _members(ctx, stage)
     touched: dict[Member, None] = {}
     readings = dict(before)
     for _ in range(ROUNDS):
-        changes = await stage_changes(site, members)
+        changes = await stage_changes(ctx, members)
         if not changes:
-            await wait_for(site, touched)
+            await wait_for(ctx, touched)
             return
         # A step may have been put off until all data are there.
-        await wait_for(site, touched, lasting)
-        done = done_once(site.design, members, changes)
-        if first := once_parts(site.design, changes, done):
-            await _do_once(site, first, changes)
+        await wait_for(ctx, touched, lasting)
+        done = done_once(ctx.design, members, changes)
+        if first := once_parts(ctx.design, changes, done):
+            await _do_once(ctx, first, changes)
             continue
-        now = {member: due(site.design, member, own) for member, own in changes.items()}
+        now = {member: due(ctx.design, member, own) for member, own in changes.items()}
         # Who was down may serve by now, and who once served is not down for good: both are changed one by one.
-        seen = await observe_only(site, tuple(member for member in now if _interrupts(now[member])))
+        seen = await observe_only(ctx, tuple(member for member in now if _interrupts(now[member])))
         readings |= {member: reading for member, reading in seen.items() if reading.state is not State.DOWN}
-        together, alone = split(site.design, members, now, readings)
+        together, alone = split(ctx.design, members, now, readings)
         touched |= dict.fromkeys(together)
         if together:
-            await _change_together(site, together, now)
+            await _change_together(ctx, together, now)
             continue
         # Nobody is interrupted while one that was just changed is sick.
-        await wait_for(site, (member for member in touched if member not in changes))
+        await wait_for(ctx, (member for member in touched if member not in changes))
         for member in alone:
             # What was done along with another (a leader that had to restart before its replicas) needs no more.
-            if left := (await stage_changes(site, (member,))).get(member):
-                await _change_alone(site, member, due(site.design, member, left))
+            if left := (await stage_changes(ctx, (member,))).get(member):
+                await _change_alone(ctx, member, due(ctx.design, member, left))
     never = "; ".join(change.what for own in changes.values() for change in own)
     raise GateError(f"{', '.join(stage)} wants changes again and again: {never}")
 
 
-def _members(site: Site, stage: Iterable[str]) -> tuple[Member, ...]:
-    return tuple(member for name in stage for member in site.design.of(name) if member.host in site.fleet.wires)
+def _members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:
+    return tuple(member for name in stage for member in ctx.design.of(name) if member.host in ctx.fleet.wires)
 
 
-async def stage_changes(site: Site, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
+async def stage_changes(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, tuple[Change, ...]]:
     """Look again right before acting: the plan was a forecast."""
-    host_states = await _look_at(site, members)
-    found = {each: member_changes(each, site.design.parts[each], host_states[each.host], {}) for each in members}
+    host_states = await _look_at(ctx, members)
+    found = {each: member_changes(each, ctx.design.parts[each], host_states[each.host], {}) for each in members}
     return {member: changes for member, changes in found.items() if changes}
 
 
-async def _look_at(site: Site, members: tuple[Member, ...]) -> dict[str, HostState]:
+async def _look_at(ctx: RunContext, members: tuple[Member, ...]) -> dict[str, HostState]:
     hosts = {member.host for member in members}
-    fleet = Fleet({host: wire for host, wire in site.fleet.wires.items() if host in hosts}, {})
-    host_states, failures = await look(site.design, fleet, site.values, frozenset(members))
+    fleet = Fleet({host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}, {})
+    host_states, failures = await look(ctx.design, fleet, ctx.values, frozenset(members))
     if failures:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in failures.items()))
     return host_states
@@ -188,18 +189,18 @@ def once_parts(design: Design, changes: Mapping[Member, Iterable[Change]], done:
 
 
 async def _do_once(
-    site: Site, first: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
+    ctx: RunContext, first: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
     """Do what is done once, before anybody changes. Who does it stays in use, and gets only what no unit reads."""
     keys = {(member, change.key) for member in first for change in changes[member]}
     parts = {
-        member: [part for part in site.design.parts[member] if (member, key_of(part)) in keys and _is_quiet(part)]
+        member: [part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_quiet(part)]
         for member in first
     }
-    await act_on_hosts(site, _by_host(parts))
+    await act_on_hosts(ctx, _by_host(parts))
     for member, own in first.items():
         for part in own:
-            await run_once(site, member, part)
+            await run_once(ctx, member, part)
 
 
 def _is_quiet(part: Part) -> bool:
@@ -251,40 +252,40 @@ def _leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -
 
 
 async def _change_together(
-    site: Site, members: tuple[Member, ...], changes: Mapping[Member, tuple[Change, ...]]
+    ctx: RunContext, members: tuple[Member, ...], changes: Mapping[Member, tuple[Change, ...]]
 ) -> None:
-    site.say(f"changing {', '.join(member.name for member in members)}")
-    parts = {member: _parts_to_act(site.design, member, changes[member]) for member in members}
+    ctx.say(f"changing {', '.join(member.name for member in members)}")
+    parts = {member: _parts_to_act(ctx.design, member, changes[member]) for member in members}
     # A step may speak for all members: none begins before every host has accepted its files.
     for last in (False, True):
         own = {
             member: [part for part in each if (isinstance(part, Step) and not part.ahead) is last]
             for member, each in parts.items()
         }
-        await act_on_hosts(site, _by_host(own), {} if last else restarts(changes))
+        await act_on_hosts(ctx, _by_host(own), {} if last else restarts(changes))
 
 
-async def _change_alone(site: Site, member: Member, changes: Iterable[Change]) -> None:
-    await let_finish(site, member)
-    site.say(f"changing {member.name}")
-    wanted = await standbys(site, member.component)
-    if await hand_over(site, member):
-        await wait_for_standbys(site, member.component, wanted)
-    async with drained(site, member):
-        parts = _parts_to_act(site.design, member, changes)
-        await act_on_hosts(site, {member.host: [(member, parts)]}, restarts({member: changes}))
-        await wait_for(site, (member,))
-    await wait_for_standbys(site, member.component, wanted)
+async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
+    await let_finish(ctx, member)
+    ctx.say(f"changing {member.name}")
+    wanted = await standbys(ctx, member.component)
+    if await switch_over(ctx, member):
+        await wait_for_standbys(ctx, member.component, wanted)
+    async with drained(ctx, member):
+        parts = _parts_to_act(ctx.design, member, changes)
+        await act_on_hosts(ctx, {member.host: [(member, parts)]}, restarts({member: changes}))
+        await wait_for(ctx, (member,))
+    await wait_for_standbys(ctx, member.component, wanted)
 
 
-async def restart(site: Site, component: str) -> None:
+async def restart(ctx: RunContext, component: str) -> None:
     """Restart all units of a component, one member after the other, the leader last. Raises RunError."""
-    members = _members(site, (component,))
-    readings = await observe_only(site, members)
-    for member in sorted(members, key=lambda each: _turn(site.design, each, readings)):
-        units = [part for part in site.design.parts[member] if isinstance(part, Unit) and part.running]
+    members = _members(ctx, (component,))
+    readings = await observe_only(ctx, members)
+    for member in sorted(members, key=lambda each: _turn(ctx.design, each, readings)):
+        units = [part for part in ctx.design.parts[member] if isinstance(part, Unit) and part.running]
         changes = [Change(member, key_of(unit), "~", Effect.RESTART, "asked for") for unit in units]
-        await _change_alone(site, member, changes)
+        await _change_alone(ctx, member, changes)
 
 
 def restarts(changes: Mapping[Member, Iterable[Change]]) -> dict[Member, list[str]]:
@@ -306,17 +307,17 @@ def _parts_to_act(design: Design, member: Member, changes: Iterable[Change]) -> 
     ]
 
 
-async def hand_over(site: Site, member: Member) -> bool:
+async def switch_over(ctx: RunContext, member: Member) -> bool:
     """Move the leading role away from a member if it has it; return whether it had. Raises RunError."""
-    component = site.design.components[member.component]
-    if component.leading.handover is None or len(site.design.contexts[member].peers) < 2:
+    component = ctx.design.components[member.component]
+    if component.leading.switchover is None or len(ctx.design.contexts[member].peers) < 2:
         return False
-    successor = next((host for host in site.successors.get(member.component, ()) if host != member.host), "")
-    return await carry_out(site, component.leading.handover(site.design.contexts[member], successor))
+    successor = next((host for host in ctx.successors.get(member.component, ()) if host != member.host), "")
+    return await carry_out(ctx, component.leading.switchover(ctx.design.contexts[member], successor))
 
 
 async def act_on_hosts(
-    site: Site,
+    ctx: RunContext,
     requests: Requests,
     restart: Mapping[Member, list[str]] = MappingProxyType({}),
 ) -> None:
@@ -324,17 +325,17 @@ async def act_on_hosts(
 
     async def one(host: str, members: list[tuple[Member, list[Part]]]) -> None:
         for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
-            await _unpack(site, host, archive)
+            await _unpack(ctx, host, archive)
         data = [
             {
                 "name": member.name,
-                "parts": [to_act(part, site.values) for part in parts if not isinstance(part, Archive)],
+                "parts": [to_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
                 "restart": restart.get(member, []),
             }
             for member, parts in members
         ]
         if any(each["parts"] or each["restart"] for each in data):
-            await act(site, host, site.fleet.wires[host], {"members": data})
+            await act(ctx, host, ctx.fleet.wires[host], {"members": data})
 
     # Nobody is cut off in the middle because another failed.
     ends = await asyncio.gather(*(one(host, members) for host, members in requests.items()), return_exceptions=True)
@@ -348,36 +349,36 @@ async def act_on_hosts(
         raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in reasons.items()))
 
 
-async def _unpack(site: Site, host: str, archive: Archive) -> None:
+async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
     """Have a host unpack an archive. Raises RunError naming the machine and the reason."""
-    wire, packed = site.fleet.wires[host], site.packed(archive.digest)
+    wire, packed = ctx.fleet.wires[host], ctx.packed(archive.digest)
     try:
-        await delivery.send_pieces(host, wire, archive.path, pieces_of(packed), site.packed, site.tell)
-        await delivery.send(wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit)
+        await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.packed, ctx.tell)
+        await send_archive.send(wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit)
     except (AskError, WireError) as error:
         raise RunError(f"{host}: {error}") from error
 
 
-async def act(site: Site, host: str, wire: Wire, request: dict[str, Any]) -> None:
+async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
     """Send one request to act, telling its events. Raises RunError naming the machine and the reason."""
-    whole = {"remove": [], "stop": [], "members": [], "vault": site.vault, "version": __version__} | request
+    whole = {"remove": [], "stop": [], "members": [], "vault": ctx.vault, "version": __version__} | request
     try:
         async for event in agent.events(wire, "act", whole):
             if event["event"] in ("unit", "step", "note"):
                 words = event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
-                site.say(f"{host}: {words}")
+                ctx.say(f"{host}: {words}")
     except (AskError, WireError) as error:
         raise RunError(f"{host}: {error}") from error
 
 
-async def _finish(site: Site, plan: Plan) -> None:
+async def _finish(ctx: RunContext, plan: Plan) -> None:
     """Remove what the design gave up, and write the design's digest into every ledger."""
-    for host, wire in site.fleet.wires.items():
+    for host, wire in ctx.fleet.wires.items():
         removed = (each for each in plan.changes if each.action == "-" and each.member.host == host)
         gone = [each.key.partition(":") for each in removed]
         request = {
             "remove": [name for kind, _, name in gone if kind == "file"],
             "stop": [name for kind, _, name in gone if kind == "unit"],
-            "design": site.design.digest,
+            "design": ctx.design.digest,
         }
-        await act(site, host, wire, request)
+        await act(ctx, host, wire, request)

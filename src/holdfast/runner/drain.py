@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from holdfast.model.component import Drain
 from holdfast.model.member import Member
-from holdfast.runner.site import RunError, Site
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,50 +19,50 @@ class Power:
     drain: Drain
 
 
-def powers(site: Site, member: Member) -> tuple[Power, ...]:
+def powers(ctx: RunContext, member: Member) -> tuple[Power, ...]:
     """Return every reachable client that can take a member out of use."""
     found: list[Power] = []
-    for binding in site.design.bindings:
-        make = site.design.components[binding.client.component].drain
-        if binding.server == member and make is not None and binding.client.host in site.fleet.wires:
-            drain = make(site.design.contexts[binding.client], member)
+    for binding in ctx.design.bindings:
+        make = ctx.design.components[binding.client.component].drain
+        if binding.server == member and make is not None and binding.client.host in ctx.fleet.wires:
+            drain = make(ctx.design.contexts[binding.client], member)
             found += [Power(binding.client, drain)] if drain else []
     return tuple(dict.fromkeys(found))
 
 
-async def take_out(site: Site, member: Member) -> None:
+async def take_out(ctx: RunContext, member: Member) -> None:
     """Have all clients stop using a member. Raises RunError."""
-    found = powers(site, member)
+    found = powers(ctx, member)
     if found:
-        site.say(f"draining {member.name}")
-        await asyncio.gather(*(_run(site, each.client, each.drain.out) for each in found))
+        ctx.say(f"draining {member.name}")
+        await asyncio.gather(*(_run(ctx, each.client, each.drain.out) for each in found))
         await asyncio.sleep(max(each.drain.settle_s for each in found))
 
 
 @asynccontextmanager
-async def drained(site: Site, member: Member) -> AsyncIterator[None]:
+async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
-    await take_out(site, member)
+    await take_out(ctx, member)
     yield
-    await asyncio.gather(*(_run(site, each.client, each.drain.back) for each in powers(site, member)))
+    await asyncio.gather(*(_run(ctx, each.client, each.drain.back) for each in powers(ctx, member)))
 
 
 @asynccontextmanager
-async def servers_drained(site: Site, member: Member) -> AsyncIterator[None]:
+async def servers_drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Have the servers behind a member let go of their clients for a while. Raises RunError."""
-    design = site.design
+    design = ctx.design
     servers = (each.server for each in design.contexts[member].bindings if each.server.host == member.host)
     found = (design.components[each.component].drain_host(design.contexts[each]) for each in servers)
     drains = [drain for drain in found if drain]
     for drain in drains:
-        await _run(site, member, drain.out)
+        await _run(ctx, member, drain.out)
         await asyncio.sleep(drain.settle_s)
     yield
     for drain in drains:
-        await _run(site, member, drain.back)
+        await _run(ctx, member, drain.back)
 
 
-async def _run(site: Site, client: Member, argv: tuple[str, ...]) -> None:
-    done = await site.fleet.wires[client.host].run(argv, timeout_s=30)
+async def _run(ctx: RunContext, client: Member, argv: tuple[str, ...]) -> None:
+    done = await ctx.fleet.wires[client.host].run(argv, timeout_s=30)
     if done.exit_code:
         raise RunError(f"{client.host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from holdfast.design.cluster_status import UNREACHABLE, warned
 from holdfast.design.design import Design
-from holdfast.design.judge import UNREACHABLE, warned
 from holdfast.model.backup import Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
+from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, SEVERITY, Output, Probe, Reading, State, reading_of, worst
 from holdfast.model.warnings import Code
-from holdfast.model.watch import PATIENCE, SEVERITY, Output, Probe, Reading, State, reading_of, worst
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
 from holdfast.runner.manifest import is_on_servers, to_look
@@ -108,7 +108,7 @@ async def observe(design: Design, fleet: Fleet, only: frozenset[Member] | None =
 
     async def one(host: str, wire: Wire) -> dict[Member, Reading]:
         members = _those(design, host, only)
-        answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, PATIENCE)})
+        answer = await agent.ask(wire, "observe", {"probes": probes_to_run(design, members, RETRY_TIMEOUT_FACTOR)})
         return readings_of(design, members, answer)
 
     answers, failures = await each_host(fleet, one)
@@ -208,10 +208,10 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
     }
 
 
-def probes_to_run(design: Design, members: Iterable[Member], patience: int = 1) -> list[Data]:
+def probes_to_run(design: Design, members: Iterable[Member], factor: int = 1) -> list[Data]:
     """Return the probes of a host's members as they travel, with so many times their limits."""
     return [
-        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * patience}
+        {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * factor}
         for key, (_, probe) in _probes_of_all(design, members).items()
     ]
 

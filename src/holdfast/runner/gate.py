@@ -4,14 +4,15 @@ import asyncio
 import time
 from collections.abc import Iterable, Mapping
 
+from holdfast.design.cluster_status import NOT_VITAL_S
 from holdfast.design.design import Design
-from holdfast.design.judge import NOT_VITAL_S
 from holdfast.model.event import Event
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading, State
 from holdfast.model.task import Late, in_doubt
-from holdfast.model.watch import Reading, State
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
-from holdfast.runner.site import GateError, Site, UnreachableError
 
 PAUSE_S = 0.5
 
@@ -40,7 +41,7 @@ def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> 
         )
 
 
-async def wait_for(site: Site, members: Iterable[Member], late_ones: Late = sick) -> dict[Member, Reading]:
+async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late = sick) -> dict[Member, Reading]:
     """Wait until no member is late. Raises GateError with the reason and the last journal lines.
 
     Members that no customer depends on hold nobody up: after a moment it is told that they are late, and that is all.
@@ -52,56 +53,56 @@ async def wait_for(site: Site, members: Iterable[Member], late_ones: Late = sick
     begun = time.monotonic()
     shown = ""
     while True:
-        readings = await observe_only(site, watched)
+        readings = await observe_only(ctx, watched)
         late = {member: readings[member] for member in late_ones(readings)}
         if not late:
             return readings
         if lasting(late):
             begun = time.monotonic()
         elapsed_s = time.monotonic() - begun
-        if elapsed_s > min(NOT_VITAL_S, site.gate_timeout_s) and not any(
-            site.design.components[member.component].vital for member in late
+        if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not any(
+            ctx.design.components[member.component].vital for member in late
         ):
-            site.say(f"going on without {_words(late)}: no customer depends on it")
+            ctx.say(f"going on without {_words(late)}: no customer depends on it")
             return readings
-        if elapsed_s > site.gate_timeout_s:
-            raise GateError(await _explain(site, late))
+        if elapsed_s > ctx.gate_timeout_s:
+            raise GateError(await _explain(ctx, late))
         words = _words(late)
-        site.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {site.gate_timeout_s:.0f} s", {}, words == shown))
+        ctx.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {ctx.gate_timeout_s:.0f} s", {}, words == shown))
         shown = words
         await asyncio.sleep(PAUSE_S)
 
 
-async def let_finish(site: Site, member: Member) -> None:
+async def let_finish(ctx: RunContext, member: Member) -> None:
     """Wait until a member has finished what a restart would cut off, for as long as it may take."""
     begun, shown = time.monotonic(), ""
     busy: Mapping[str, float] = {}
     while True:
         elapsed_s = time.monotonic() - begun
-        reading = (await observe_only(site, (member,)))[member]
+        reading = (await observe_only(ctx, (member,)))[member]
         # A job has not ended just because nobody told of it in time.
         busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
         if not (left := {what: limit_s for what, limit_s in busy.items() if limit_s > elapsed_s}):
             return
         words = f"waiting for the end of {', '.join(left)} on {member.host}"
         text = f"{words}  {elapsed_s:.0f} s / {max(left.values()):.0f} s"
-        site.tell(Event(text, {}, words == shown))
+        ctx.tell(Event(text, {}, words == shown))
         shown = words
         await asyncio.sleep(PAUSE_S)
 
 
-async def standbys(site: Site, component: str) -> int:
+async def standbys(ctx: RunContext, component: str) -> int:
     """Return how many members of a component have a role that its leader relies on."""
-    roles = site.design.components[component].leading.standby_roles
-    return len(in_roles(await observe_only(site, site.design.of(component)), roles)) if roles else 0
+    roles = ctx.design.components[component].leading.standby_roles
+    return len(in_roles(await observe_only(ctx, ctx.design.of(component)), roles)) if roles else 0
 
 
-async def wait_for_standbys(site: Site, component: str, wanted: int) -> None:
+async def wait_for_standbys(ctx: RunContext, component: str, wanted: int) -> None:
     """Wait until as many members again have a role that the leader relies on. Raises GateError.
 
     A replica is healthy before commits may wait for it: interrupting another one then would stop writes.
     """
-    leading = site.design.components[component].leading
+    leading = ctx.design.components[component].leading
 
     def late(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         if len(in_roles(readings, leading.standby_roles)) >= wanted:
@@ -110,15 +111,15 @@ async def wait_for_standbys(site: Site, component: str, wanted: int) -> None:
         return tuple(member for member in readings if member not in fit)
 
     if wanted:
-        await wait_for(site, site.design.of(component), late)
+        await wait_for(ctx, ctx.design.of(component), late)
 
 
-async def observe_only(site: Site, members: tuple[Member, ...]) -> dict[Member, Reading]:
+async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
     """Return the readings of some members; nothing else is asked."""
     hosts = {member.host for member in members}
-    wires = {host: wire for host, wire in site.fleet.wires.items() if host in hosts}
-    gone = {host: site.fleet.unreachable.get(host, "no connection") for host in hosts - set(wires)}
-    return await observe(site.design, Fleet(wires, gone), frozenset(members))
+    wires = {host: wire for host, wire in ctx.fleet.wires.items() if host in hosts}
+    gone = {host: ctx.fleet.unreachable.get(host, "no connection") for host in hosts - set(wires)}
+    return await observe(ctx.design, Fleet(wires, gone), frozenset(members))
 
 
 async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> dict[Member, Reading]:
@@ -142,17 +143,17 @@ def _why(reading: Reading) -> str:
     return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
 
 
-async def _explain(site: Site, late: Mapping[Member, Reading]) -> str:
-    texts = [f"not healthy within {site.gate_timeout_s:.0f} s: {_words(late)}"]
+async def _explain(ctx: RunContext, late: Mapping[Member, Reading]) -> str:
+    texts = [f"not healthy within {ctx.gate_timeout_s:.0f} s: {_words(late)}"]
     for member in late:
-        texts.append(f"last journal lines of {member.name}:\n{await journal(site, member)}")
+        texts.append(f"last journal lines of {member.name}:\n{await journal(ctx, member)}")
     return "\n".join(texts)
 
 
-async def journal(site: Site, member: Member, lines: int = 12) -> str:
+async def journal(ctx: RunContext, member: Member, lines: int = 12) -> str:
     """Return the last journal lines of a member's units."""
-    units = [unit for probe in probes_of(site.design, member) for unit in probe.units]
-    wire = site.fleet.wires.get(member.host)
+    units = [unit for probe in probes_of(ctx.design, member) for unit in probe.units]
+    wire = ctx.fleet.wires.get(member.host)
     if wire is None or not units:
         return "(none)"
     chosen = [word for unit in dict.fromkeys(units) for word in ("-u", unit)]

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 from holdfast.design.design import Design
 from holdfast.model.logs import LogLine, LogQuery
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, each_host
-from holdfast.runner.site import RunError
 from holdfast.wire.base import Wire, WireError
 
 NO_LOGS = "nobody keeps log lines here: add logs: {} under layers, and apply"

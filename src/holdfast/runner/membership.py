@@ -11,27 +11,28 @@ from holdfast.design.transition import QUORUM_FROM, Phase
 from holdfast.model.contract import HostCommand
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Directory, Effect, File, Part, Unit, User, key_of
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
+from holdfast.runner.context import RunContext
 from holdfast.runner.drain import servers_drained, take_out
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.gate import in_roles, let_finish, observe_only, sick, wait_for
 from holdfast.runner.plan import Change
-from holdfast.runner.site import RunError, Site
 
 COMMAND_S = 120.0
 
 
-async def join(site: Site, phase: Phase) -> None:
+async def join(ctx: RunContext, phase: Phase) -> None:
     """Start the new members that get a copy of data, one at a time, before any other is restarted. Raises RunError.
 
     All others are left to the converging that follows.
     """
-    design = site.design
+    design = ctx.design
     order = [name for stage in design.stages for name in stage]
     for name in (name for name in order if design.components[name].system):
-        await converge.bring(site, name)
-    await _introduce(site, (member for name in order for member in design.of(name) if member not in phase.joining))
+        await converge.bring(ctx, name)
+    await _introduce(ctx, (member for name in order for member in design.of(name) if member not in phase.joining))
     needed = {
         each.server.component
         for each in design.bindings
@@ -40,19 +41,19 @@ async def join(site: Site, phase: Phase) -> None:
     for name in order:
         if name in phase.regrouped and phase.staying(name):
             for member in sorted(phase.joining.intersection(design.of(name))):
-                await _admit(site, member)
+                await _admit(ctx, member)
         elif name in needed:
-            await converge.bring(site, name)
+            await converge.bring(ctx, name)
 
 
-async def _introduce(site: Site, members: Iterable[Member]) -> None:
+async def _introduce(ctx: RunContext, members: Iterable[Member]) -> None:
     """Tell running members of the new ones as far as a reload does it: peers let them in, routers can find them."""
-    site.say("telling the running members of the new ones")
-    changes = await converge.stage_changes(site, tuple(each for each in members if each.host in site.fleet.wires))
+    ctx.say("telling the running members of the new ones")
+    changes = await converge.stage_changes(ctx, tuple(each for each in members if each.host in ctx.fleet.wires))
     # Host by host: the others serve as before while one reloads.
-    for host in site.fleet.wires:
-        own = [(each, quiet_parts(site.design, each, found)) for each, found in changes.items() if each.host == host]
-        await converge.act_on_hosts(site, {host: own})
+    for host in ctx.fleet.wires:
+        own = [(each, quiet_parts(ctx.design, each, found)) for each, found in changes.items() if each.host == host]
+        await converge.act_on_hosts(ctx, {host: own})
 
 
 def quiet_parts(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
@@ -68,69 +69,67 @@ def quiet_parts(design: Design, member: Member, changes: Iterable[Change]) -> li
     return [part for part in design.parts[member] if is_quiet(part)]
 
 
-async def _admit(site: Site, member: Member) -> None:
-    site.say(f"{member.name} joins")
-    await converge.bring(
-        replace(site, fleet=Fleet({member.host: site.fleet.wires[member.host]}, {})), member.component
-    )
-    await wait_for(site, (member,))
+async def _admit(ctx: RunContext, member: Member) -> None:
+    ctx.say(f"{member.name} joins")
+    await converge.bring(replace(ctx, fleet=Fleet({member.host: ctx.fleet.wires[member.host]}, {})), member.component)
+    await wait_for(ctx, (member,))
 
 
-async def leave(site: Site, phase: Phase) -> None:
+async def leave(ctx: RunContext, phase: Phase) -> None:
     """Take members out: leads move away, then clients stop before their servers. Raises RunError."""
-    design = site.design
+    design = ctx.design
     for name in phase.regrouped:
         for member in sorted(phase.leaving.intersection(design.of(name))):
-            await _step_down(site, phase, member)
+            await _step_down(ctx, phase, member)
     for name in removal.stop_order(design):
         members = tuple(phase.leaving.intersection(design.of(name)))
         if name not in phase.after.components:
             # None of them must be left to wonder where the others are.
-            await asyncio.gather(*(removal.stop(site, each) for each in members if each.host in site.fleet.wires))
+            await asyncio.gather(*(removal.stop(ctx, each) for each in members if each.host in ctx.fleet.wires))
             continue
-        readings = await observe_only(site, members)
+        readings = await observe_only(ctx, members)
         leaders = in_roles(readings, design.components[name].leading.roles)
         # The dead first: every vote that they still have is one against a quorum.
-        turns = sorted(members, key=lambda each: (each.host in site.fleet.wires, each in leaders, each))
+        turns = sorted(members, key=lambda each: (each.host in ctx.fleet.wires, each in leaders, each))
         for done, member in enumerate(turns):
-            await _retire(site, phase, member, readings[member], len(design.of(name)) - done)
+            await _retire(ctx, phase, member, readings[member], len(design.of(name)) - done)
 
 
-async def _step_down(site: Site, phase: Phase, member: Member) -> None:
+async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
     """Wait until those that stay are healthy, and give them the lead if this member has it."""
-    await wait_for(site, phase.staying(member.component))
-    if member.host in site.fleet.wires:
-        await converge.hand_over(site, member)
+    await wait_for(ctx, phase.staying(member.component))
+    if member.host in ctx.fleet.wires:
+        await converge.switch_over(ctx, member)
 
 
-async def _retire(site: Site, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
-    engine, staying = site.design.components[member.component], phase.staying(member.component)
+async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
+    engine, staying = ctx.design.components[member.component], phase.staying(member.component)
 
     def late(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
-        led = engine.leading.handover is None or in_roles(readings, engine.leading.roles)
+        led = engine.leading.switchover is None or in_roles(readings, engine.leading.roles)
         return sick(readings) if led else tuple(readings)
 
-    await wait_for(site, staying, late)
-    site.say(f"{member.name} leaves")
-    expel = engine.membership.expel if staying and data_of(site.design, member) else None
+    await wait_for(ctx, staying, late)
+    ctx.say(f"{member.name} leaves")
+    expel = engine.membership.expel if staying and data_of(ctx.design, member) else None
     # Expelled while it runs, it would answer its clients with errors. But one of two is no majority to expel it.
     stops_first = group_size >= QUORUM_FROM
     if expel and not stops_first:
-        await _run(site, staying[0], expel, member)
-    if member.host in site.fleet.wires:
+        await _run(ctx, staying[0], expel, member)
+    if member.host in ctx.fleet.wires:
         if reading.state is not State.DOWN:
-            await let_finish(site, member)
-            await take_out(site, member)
+            await let_finish(ctx, member)
+            await take_out(ctx, member)
         rest = () if member in phase.joining else phase.after.parts.get(member, ())
-        discard = engine.membership.disposable(site.design.contexts[member])
-        async with servers_drained(site, member) if engine.membership.leaves_first else nullcontext():
-            await removal.stop(site, member, [part.name for part in rest if isinstance(part, Unit)], discard)
+        discard = engine.membership.disposable(ctx.design.contexts[member])
+        async with servers_drained(ctx, member) if engine.membership.leaves_first else nullcontext():
+            await removal.stop(ctx, member, [part.name for part in rest if isinstance(part, Unit)], discard)
     if expel and stops_first:
-        await _run(site, staying[0], expel, member)
+        await _run(ctx, staying[0], expel, member)
 
 
-async def _run(site: Site, by: Member, command: HostCommand, member: Member) -> None:
-    argv = command(site.design.contexts[by], site.design.spec.host(member.host))
-    done = await site.fleet.wires[by.host].run(argv, timeout_s=COMMAND_S)
+async def _run(ctx: RunContext, by: Member, command: HostCommand, member: Member) -> None:
+    argv = command(ctx.design.contexts[by], ctx.design.spec.host(member.host))
+    done = await ctx.fleet.wires[by.host].run(argv, timeout_s=COMMAND_S)
     if done.exit_code:
         raise RunError(f"{by.host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")

@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 from holdfast.design.design import Design
 from holdfast.model.backup import Copy
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading
 from holdfast.model.restore import Moment
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
-from holdfast.model.watch import Reading
+from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles, refuse_doubt
 from holdfast.runner.plan import Plan
-from holdfast.runner.site import RunError
 
 NO_BACKUPS = "nobody keeps backups here: add backup: {} under layers, and apply"
 
@@ -70,7 +70,7 @@ class Operation:
     steps: tuple[Task | Plan | Restart | Fit | Patch, ...]
 
 
-def handover(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
+def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
     """Return how the leading member of a component gives its role to a host, "" for any; no steps: that host has it.
 
     Raises RunError when nobody leads.
@@ -78,11 +78,11 @@ def handover(design: Design, component: str, to_host: str, readings: Mapping[Mem
     engine = design.components[component]
     refuse_doubt(readings, engine.leading.roles)
     leading = in_roles(readings, engine.leading.roles)
-    if engine.leading.handover is None or not leading:
+    if engine.leading.switchover is None or not leading:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
     context = design.contexts[leading[0]]
     target = ("--to", to_host) if to_host else ()
-    steps = () if context.host.name == to_host else (engine.leading.handover(context, to_host),)
+    steps = () if context.host.name == to_host else (engine.leading.switchover(context, to_host),)
     return Operation(" ".join(("switchover", "--layer", context.layer.name, *target)), steps)
 
 

@@ -10,14 +10,15 @@ from dataclasses import asdict, replace
 from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading, object_in
 from holdfast.model.updates import PROGRAM, Order, Pending, Update
-from holdfast.model.watch import Reading, object_in
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect, Fleet, each_host
 from holdfast.runner.operation import Patch
 from holdfast.runner.remote_tasks import private
-from holdfast.runner.site import RunError, Site
 from holdfast.wire.base import Wire, WireError
 
 # Servers with much memory spend minutes in their firmware.
@@ -97,27 +98,27 @@ def _interruptions(design: Design, host: str, readings: Mapping[Member, Reading]
         if len(design.contexts[member].peers) == 1:
             if engine.vital and not engine.system:
                 found.append(f"{member.component} runs only here, and is away until it has restarted")
-        elif engine.leading.handover and role in engine.leading.roles:
+        elif engine.leading.switchover and role in engine.leading.roles:
             found.append(
-                f"{member.name} hands over ({engine.leading.handover(design.contexts[member], '').interrupts})"
+                f"{member.name} hands over ({engine.leading.switchover(design.contexts[member], '').interrupts})"
             )
         elif role == "holder":
             found.append("the floating address moves (open downloads and streams end)")
     return found
 
 
-async def carry_out(site: Site, step: Patch, connect: Connect) -> None:
+async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
     """Give a host its order, and follow it. Raises RunError, WireError."""
 
     def tell(event: Event) -> None:
-        site.tell(replace(event, text=private(site, event.text)))
+        ctx.tell(replace(event, text=private(ctx, event.text)))
 
     try:
-        await ask(site.fleet.wires[step.host], "begin", asdict(step.order))
+        await ask(ctx.fleet.wires[step.host], "begin", asdict(step.order))
     except AskError as error:
         raise RunError(f"{step.host}: {error}") from error
-    if failure := await follow(site.fleet, step.host, connect, tell):
-        raise RunError(private(site, failure))
+    if failure := await follow(ctx.fleet, step.host, connect, tell):
+        raise RunError(private(ctx, failure))
 
 
 async def at_work(fleet: Fleet) -> list[str]:

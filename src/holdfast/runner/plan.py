@@ -11,7 +11,7 @@ from holdfast.design.design import Design
 from holdfast.design.render import sentence
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Effect, File, Link, Part, Step, Unit, key_of, readable, value, values_in
-from holdfast.model.watch import Reading
+from holdfast.model.probes import Reading
 from holdfast.runner.manifest import is_on_servers
 
 # Begins the key of a change that ends what is not ours.

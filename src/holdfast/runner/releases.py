@@ -16,10 +16,10 @@ from typing import Any, BinaryIO
 from holdfast.design.load import TRIED, release_file
 from holdfast.host.files import move, remove, replace, scratch
 from holdfast.model.recipe import contents
+from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE, PIECES, bundles, piece_name
-from holdfast.runner.site import RunError
 from holdfast.runner.vault import FOLDER, private_folder
 
 File = tuple[str, Path, int]

@@ -6,47 +6,48 @@ from holdfast.model.parts import Once
 from holdfast.model.task import Task
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
 from holdfast.runner.gate import observe_only, wait_for
 from holdfast.runner.onhost.task import FORGET
 from holdfast.runner.plan import redacted
-from holdfast.runner.site import RunError, Site
 from holdfast.wire.base import WireError
 
 
-async def carry_out(site: Site, task: Task) -> bool:
+async def carry_out(ctx: RunContext, task: Task) -> bool:
     """Run a task and wait until nobody is late; return whether it had to be run. Raises RunError, GateError."""
-    members = site.design.of(task.member.component)
-    if not tuple(task.late(await observe_only(site, members))):
+    members = ctx.design.of(task.member.component)
+    if not tuple(task.late(await observe_only(ctx, members))):
         return False
-    site.say(task.what)
+    ctx.say(task.what)
     request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "aside": task.aside}
-    await _run(site, task.member.host, request)
-    await wait_for(site, members, task.late)
+    await _run(ctx, task.member.host, request)
+    await wait_for(ctx, members, task.late)
     return True
 
 
-async def run_once(site: Site, member: Member, part: Once) -> None:
+async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
     """Run on a member's host what is run once for all; every line that it prints is told. Raises RunError."""
-    site.say(f"{member.host}: {part.argv[-1]}")
+    ctx.say(f"{member.host}: {part.argv[-1]}")
     what = f"{part.argv[-1]} (once for all hosts, on {member.host})"
     request = {"argv": part.argv, "what": what, "timeout_s": part.timeout_s, "aside": False, "aloud": True}
-    await _run(site, member.host, request)
+    await _run(ctx, member.host, request)
 
 
-async def follow(site: Site, host: str, left: Data) -> None:
+async def follow(ctx: RunContext, host: str, left: Data) -> None:
     """See a command to its end that an interrupted run of the same operation left on a host. Raises RunError."""
-    site.say(f"{host}: an interrupted run began this at {left['since']}, and it goes on: {left['what']}")
-    await _run(site, host, {"argv": (), "what": left["what"], "timeout_s": 0})
+    ctx.say(f"{host}: an interrupted run began this at {left['since']}, and it goes on: {left['what']}")
+    await _run(ctx, host, {"argv": (), "what": left["what"], "timeout_s": 0})
 
 
-async def _run(site: Site, host: str, request: Data) -> None:
+async def _run(ctx: RunContext, host: str, request: Data) -> None:
     answer: Data = {}
     try:
-        async for event in agent.events(site.fleet.wires[host], "task", request):
+        async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
-                site.say(f"{host}: {private(site, event['text'])}")
+                ctx.say(f"{host}: {private(ctx, event['text'])}")
             elif event["event"] == "progress":
-                site.tell(Event(f"{host}: {event['text']}", waiting=event["again"]))
+                ctx.tell(Event(f"{host}: {event['text']}", waiting=event["again"]))
             answer = event.get("answer", answer)
     except AskError as error:
         raise RunError(f"{host}: {error}") from error
@@ -55,12 +56,12 @@ async def _run(site: Site, host: str, request: Data) -> None:
         raise WireError(f"{error}\n{request['what']}: {hint}") from error
     if not answer["exit_code"]:
         for line in answer["last"] if not request.get("aloud") else ():
-            site.say(f"{host}: {line}")
+            ctx.say(f"{host}: {line}")
     else:
-        await site.fleet.wires[host].run(FORGET)
-        raise RunError(f"{request['what']} failed: {private(site, answer['words'])}")
+        await ctx.fleet.wires[host].run(FORGET)
+        raise RunError(f"{request['what']} failed: {private(ctx, answer['words'])}")
 
 
-def private(site: Site, text: str) -> str:
+def private(ctx: RunContext, text: str) -> str:
     """Return what a program wrote without the passwords that it was given: it is told, and kept in the journal."""
-    return redacted(text, site.hidden)
+    return redacted(text, ctx.hidden)

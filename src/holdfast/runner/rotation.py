@@ -9,11 +9,11 @@ from holdfast.model.parts import Effect, File, values_in
 from holdfast.model.rotation import Phase
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.context import RunContext
 from holdfast.runner.gate import wait_for
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.runner.site import Site
 
 COMMAND = "rotate"
 AIMS = {
@@ -50,8 +50,8 @@ async def rotate(cluster: Cluster, rest: Plan, cluster_for: Callable[[Design], C
 async def _wait_until_healthy(cluster: Cluster) -> None:
     design, packed = cluster.design, Releases.beside(cluster.file).packed
     async with cluster.undisturbed(COMMAND) as fleet:
-        site = Site(design, fleet, {}, cluster.vault.id, packed, cluster.tell, cluster.gate_timeout_s)
-        await wait_for(site, (each for each in design.members if not design.components[each.component].system))
+        ctx = RunContext(design, fleet, {}, cluster.vault.id, packed, cluster.tell, cluster.gate_timeout_s)
+        await wait_for(ctx, (each for each in design.members if not design.components[each.component].system))
 
 
 def in_phase(design: Design, phase: Phase) -> Design:

@@ -3,15 +3,15 @@
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 
+from holdfast.design.cluster_status import newest_term
 from holdfast.design.design import Design
-from holdfast.design.judge import newest_term
 from holdfast.model import site_state
 from holdfast.model.member import Member
+from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import Term
 from holdfast.model.task import Task
-from holdfast.model.watch import Reading, State
+from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation
-from holdfast.runner.site import RunError
 
 Readings = Mapping[Member, Reading]
 _CACHES = "caches start empty, with the sessions and queued jobs in them"

@@ -23,12 +23,12 @@ from holdfast.host.files import move, replace
 from holdfast.model.backup import STATE, StateCopy
 from holdfast.model.parts import Directory, put_values
 from holdfast.runner import agent, sealing
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.releases import Releases, packed
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
-from holdfast.runner.site import RunError
 from holdfast.runner.vault import private_folder
 from holdfast.wire.base import Wire, WireError
 

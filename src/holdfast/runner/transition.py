@@ -22,20 +22,21 @@ from holdfast.design.transition import (
     sentences,
 )
 from holdfast.host import files
+from holdfast.model.probes import State
 from holdfast.model.spec import Host
-from holdfast.model.watch import State
 from holdfast.runner import converge, membership, removal
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Fleet, kept, look, observe
 from holdfast.runner.lock import LockedError, locked
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
-from holdfast.runner.site import RunError, Site, UnreachableError
 from holdfast.runner.state import LAYOUT
 from holdfast.wire.base import Wire, WireError
 
 # Opens a wire to a host that the file no longer has.
 Reach = Callable[[Host], Awaitable[Wire]]
-Keep = Callable[[Site], Awaitable[None]]
+Keep = Callable[[RunContext], Awaitable[None]]
 
 
 def read_layout(folder: Path) -> Layout | None:
@@ -151,37 +152,35 @@ class Transition:
             yield wires
 
     async def carry_out(
-        self, site: Site, plan: Plan, command: str, values: Callable[[Design], Mapping[str, str]], keep: Keep
+        self, ctx: RunContext, plan: Plan, command: str, values: Callable[[Design], Mapping[str, str]], keep: Keep
     ) -> None:
         """Make the changes of a plan. ``keep`` copies the operator's state to the servers. Raises RunError."""
         if not self.phases:
-            await converge.apply(site, plan)
-            write_layout(self.folder, layout_of(site.design))
+            await converge.apply(ctx, plan)
+            write_layout(self.folder, layout_of(ctx.design))
             return
-        async with self._former(site.fleet) as former, self._locked(site, former, command):
-            await converge.take_over(site, plan)
+        async with self._former(ctx.fleet) as former, self._locked(ctx, former, command):
+            await converge.take_over(ctx, plan)
             for phase in self.phases:
-                old = replace(site, design=phase.before, fleet=_fleet_of(phase.before, site.fleet, former))
-                await self._shrink(old, phase, site, keep)
-                fleet, successors = _fleet_of(phase.after, site.fleet, former), phase.successors(site.design)
-                new = replace(
-                    site, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors
-                )
+                old = replace(ctx, design=phase.before, fleet=_fleet_of(phase.before, ctx.fleet, former))
+                await self._shrink(old, phase, ctx, keep)
+                fleet, successors = _fleet_of(phase.after, ctx.fleet, former), phase.successors(ctx.design)
+                new = replace(ctx, design=phase.after, fleet=fleet, values=values(phase.after), successors=successors)
                 await self._grow(new, phase, keep)
 
     @asynccontextmanager
-    async def _locked(self, site: Site, former: Mapping[Host, Wire], command: str) -> AsyncIterator[None]:
-        changed = displaced(self.phases[0].start, site.design)
+    async def _locked(self, ctx: RunContext, former: Mapping[Host, Wire], command: str) -> AsyncIterator[None]:
+        changed = displaced(self.phases[0].start, ctx.design)
         async with AsyncExitStack() as stack:
             for host, wire in former.items():
                 fleet = Fleet({host.name: wire}, {})
                 # We hold the lock of that machine already, under its new name or address.
                 with suppress(*((LockedError,) if host in changed else ())):
                     for left in (await stack.enter_async_context(locked(fleet, command))).values():
-                        await follow(replace(site, fleet=fleet), host.name, left)
+                        await follow(replace(ctx, fleet=fleet), host.name, left)
             yield
 
-    async def _shrink(self, old: Site, phase: Phase, target: Site, keep: Keep) -> None:
+    async def _shrink(self, old: RunContext, phase: Phase, target: RunContext, keep: Keep) -> None:
         if not phase.leaving and not phase.released:
             return
         write_layout(self.folder, replace(phase.start, unsettled=phase.start.unsettled | phase.leaving))
@@ -191,15 +190,15 @@ class Transition:
             if host.name in old.fleet.wires:
                 await removal.clear(old, host.name)
 
-    async def _grow(self, site: Site, phase: Phase, keep: Keep) -> None:
+    async def _grow(self, ctx: RunContext, phase: Phase, keep: Keep) -> None:
         end = layout_of(phase.after)
         gone = (phase.leaving | phase.start.unsettled).difference(phase.after.members)
         write_layout(self.folder, replace(end, unsettled=phase.joining | gone))
-        await keep(site)
+        await keep(ctx)
         if phase.joining:
-            await converge.prepare(site, await _plan(site))
-            await membership.join(site, phase)
-        await converge.apply(site, await _plan(site))
+            await converge.prepare(ctx, await _plan(ctx))
+            await membership.join(ctx, phase)
+        await converge.apply(ctx, await _plan(ctx))
         write_layout(self.folder, end)
 
 
@@ -208,9 +207,9 @@ def _fleet_of(design: Design, fleet: Fleet, former: Mapping[Host, Wire]) -> Flee
     return Fleet({name: wire for name, wire in wires.items() if wire}, {})
 
 
-async def _plan(site: Site) -> Plan:
-    host_states, failures = await look(site.design, site.fleet, site.values)
-    plan = make_plan(site.design, host_states, failures, site.hidden)
+async def _plan(ctx: RunContext) -> Plan:
+    host_states, failures = await look(ctx.design, ctx.fleet, ctx.values)
+    plan = make_plan(ctx.design, host_states, failures, ctx.hidden)
     # Those that the operator agreed to are over.
     if reasons := failures | {each.member.host: each.what for each in plan.takeovers}:
         raise RunError("; ".join(f"{host}: {reason}" for host, reason in reasons.items()))

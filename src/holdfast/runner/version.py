@@ -3,7 +3,7 @@
 import re
 
 from holdfast import __version__
-from holdfast.runner.site import RunError
+from holdfast.runner.errors import RunError
 
 
 def refuse_newer(host: str, applied_by: str) -> None:

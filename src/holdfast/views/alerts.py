@@ -7,7 +7,7 @@ from rich.console import RenderableType
 
 from holdfast.model.alert import ActiveAlert
 from holdfast.views.page import Page, say
-from holdfast.views.words import clean
+from holdfast.views.text import clean
 
 
 def alerts_lines(found: Iterable[ActiveAlert]) -> RenderableType:

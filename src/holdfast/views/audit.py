@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from rich.console import RenderableType
 
 from holdfast.audit.result import Audit, AuditFinding, Severity
-from holdfast.views.looks import REMARK, SEVERITIES, Look
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.words import capital, clean, counted, listed
+from holdfast.views.symbols import REMARK, SEVERITIES, Look
+from holdfast.views.text import capital, clean, counted, listed
 
 _WORST = SEVERITIES["error"]
 LOOKS = {

@@ -18,7 +18,7 @@ from holdfast.views.report.elements import (
     sign,
     table,
 )
-from holdfast.views.words import capital, counted
+from holdfast.views.text import capital, counted
 
 # Signs and colours are those of the report of drills.
 _SIGNS = {

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from holdfast.model.backup import Backups
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.words import clean, unique
+from holdfast.views.text import clean, unique
 
 _TITLES = ("kept on", "restorable from (UTC)", "to", "backups", "size there", "restore proven")
 _UNITS = ("B", "kB", "MB", "GB", "TB")

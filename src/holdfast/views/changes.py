@@ -14,9 +14,9 @@ from holdfast.model.parts import Effect
 from holdfast.model.task import Task
 from holdfast.runner.operation import Fit, Patch, Restart
 from holdfast.runner.plan import Change, Plan
-from holdfast.views.looks import ACTIONS, EFFECTS
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.words import clean, counted, listed
+from holdfast.views.symbols import ACTIONS, EFFECTS
+from holdfast.views.text import clean, counted, listed
 
 # So many additions of one member are still listed; more are counted.
 _LISTED_MAX = 2

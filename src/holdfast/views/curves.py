@@ -7,7 +7,7 @@ from itertools import pairwise
 from holdfast.model.member import Member
 from holdfast.views.layout import BOX_HEIGHT, GUTTER, Box, Layout
 from holdfast.views.picture import Link
-from holdfast.views.words import unique
+from holdfast.views.text import unique
 
 # Room left and right of the outermost ports of a box, and between two tracks of a gutter.
 _PORT_PAD = 24

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
-from holdfast.design.judge import Status
+from holdfast.design.cluster_status import Status
 from holdfast.model.diagnosis import Diagnosis, Event
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.status import what_is_wrong
-from holdfast.views.words import clean
+from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
 NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  what stands above helps now"

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from holdfast.design.failures import Cost
 from holdfast.model.outage import LASTING, Impact, Outage
 from holdfast.views.page import BLANK, Line, Page, say
-from holdfast.views.words import listed
+from holdfast.views.text import listed
 
 # So many are named of those that cost the same.
 NAMES = 8

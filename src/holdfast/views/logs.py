@@ -2,7 +2,7 @@
 
 from holdfast.model.logs import LEVELS, LogLine
 from holdfast.views.page import Line, say
-from holdfast.views.words import clean
+from holdfast.views.text import clean
 
 ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
 

@@ -9,7 +9,7 @@ from holdfast.model.dump import Contents
 from holdfast.moving.uploads import Size
 from holdfast.views.backups import size_words
 from holdfast.views.page import Page, columns
-from holdfast.views.words import clean, counted, listed
+from holdfast.views.text import clean, counted, listed
 
 SHOWN = 20
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.model.watch import State
+from holdfast.model.probes import State
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""What a picture of a design shows: its rows from the front door down, and who uses whom. Names no engine."""
+"""What a picture of a design shows: its rows from the edge down, and who uses whom. Names no engine."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.component import Binding
 from holdfast.model.member import Member
 from holdfast.model.terms import Terms
-from holdfast.views.words import unique
+from holdfast.views.text import unique
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ def system_components(design: Design) -> tuple[str, ...]:
 
 
 def rows(design: Design) -> tuple[str, ...]:
-    """Return the other components from the front door down: a client stands above those it uses."""
+    """Return the other components from the edge down: a client stands above those it uses."""
     clients: dict[str, set[str]] = {name: set() for name in design.components if not design.components[name].system}
     for client, server in _pairs(design):
         if client in clients and server in clients and not _above(clients, server, client):

@@ -11,7 +11,7 @@ from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.units import amount, rounded
 from holdfast.design.planning.verdict import closest, guessed
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.words import joined
+from holdfast.views.text import joined
 
 
 def proposal_lines(found: Proposal) -> Page:

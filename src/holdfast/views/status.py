@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 from rich.text import Text
 
-from holdfast.design.judge import Status
+from holdfast.design.cluster_status import Status
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State
-from holdfast.views.looks import HEALTH, LEADING_ROLES, STATES, by_urgency
+from holdfast.model.probes import Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.words import clean, counted, listed, plural, unique
+from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, by_urgency
+from holdfast.views.text import clean, counted, listed, plural, unique
 
 NOT_AVAILABLE = "not available here"
 

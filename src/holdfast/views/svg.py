@@ -2,26 +2,26 @@
 
 from collections.abc import Iterable, Mapping
 
-from holdfast.design import judge
+from holdfast.design import cluster_status
+from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
-from holdfast.design.judge import Status
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.views.curves import between_neighbours, curve, drawable, ports
 from holdfast.views.layout import LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, Label, Layout, labels, lay_out
 from holdfast.views.palette import HUES, SIGNS, css
 from holdfast.views.picture import Link, entrances, links, offered, peer_reasons
+from holdfast.views.text import counted, listed, unique
 from holdfast.views.topology import promise_words, spread_words
-from holdfast.views.words import counted, listed, unique
 from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 
 _SILENT = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
-    judge.HEALTHY: State.OK,
-    judge.DEGRADED: State.DEGRADED,
-    judge.DOWN: State.DOWN,
-    judge.UNSAFE: State.DOWN,
-    judge.UNKNOWN: State.UNKNOWN,
+    cluster_status.HEALTHY: State.OK,
+    cluster_status.DEGRADED: State.DEGRADED,
+    cluster_status.DOWN: State.DOWN,
+    cluster_status.UNSAFE: State.DOWN,
+    cluster_status.UNKNOWN: State.UNKNOWN,
 }
 
 

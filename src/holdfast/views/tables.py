@@ -11,10 +11,10 @@ from holdfast.design.explain import Setting
 from holdfast.model.spec import Finding
 from holdfast.runner.runs import Past
 from holdfast.views.changes import plan_lines, step_lines
-from holdfast.views.looks import REMARK, SEVERITIES
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.status import status_lines
-from holdfast.views.words import clean, counted
+from holdfast.views.symbols import REMARK, SEVERITIES
+from holdfast.views.text import clean, counted
 
 __all__ = ["explain_lines", "findings_lines", "history_lines", "plan_lines", "status_lines", "step_lines"]
 

@@ -7,7 +7,7 @@ from holdfast.design.design import Design
 from holdfast.model.component import Flow
 from holdfast.model.spec import Host, Promises
 from holdfast.views.picture import Link, entrances, links, rows, system_components
-from holdfast.views.words import counted, hosts_in_words, listed, unique
+from holdfast.views.text import counted, hosts_in_words, listed, unique
 
 WIDTH = 100
 _GAP = 2
@@ -18,7 +18,7 @@ def topology_text(design: Design, width: int = WIDTH) -> str:
     order = rows(design)
     parts = [
         [_title(design), _promise(design.spec.promises)],
-        _front_door(design),
+        _edge(design),
         side_by_side([_zone(design, zone, order) for zone in zones(design)], width),
         _section("Connections between machines", _flow_table(design)),
         _section("On the same machine", _local_table(design)),
@@ -63,7 +63,7 @@ def hosts_in(design: Design, zone: str) -> tuple[Host, ...]:
     return tuple(host for host in design.spec.hosts if host.zone == zone)
 
 
-def _front_door(design: Design) -> list[str]:
+def _edge(design: Design) -> list[str]:
     doors = entrances(design)
     if not doors:
         return []

@@ -3,7 +3,7 @@
 from html import escape
 
 from holdfast.views.layout import Box
-from holdfast.views.words import clean
+from holdfast.views.text import clean
 
 
 def xml(words: str) -> str:

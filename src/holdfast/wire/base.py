@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Protocol
 
 from holdfast.model.errors import Exit, KnownError
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 
 class WireError(KnownError):
@@ -35,7 +35,7 @@ class RefusedError(Exception):
 class Address:
     """Where a machine is and who we are there; ``known_keys`` is the file of host keys seen before.
 
-    ``patience_s``: a connection over which nothing comes for so long is given up.
+    ``keepalive_timeout_s``: a connection over which nothing comes for so long is given up.
     ``listed``: if there are any, only these public keys are used to log in.
     """
 
@@ -45,7 +45,7 @@ class Address:
     user: str
     key: Path | None
     known_keys: Path
-    patience_s: float = 15.0
+    keepalive_timeout_s: float = 15.0
     listed: tuple[str, ...] = ()
 
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.wire.base import WireError
 
 # Whoever says nothing for so long waits for an answer.

@@ -7,7 +7,7 @@ import signal
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator, AsyncIterable, Sequence
 
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.wire.base import WireError
 
 # The longest line that a command may print, in bytes.

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import files
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
 
@@ -237,7 +237,7 @@ async def _open(where: Address, known: KnownKeys, line: socket.socket) -> asyncs
         "client_factory": lambda: _Client(known, where.address),
         "login_timeout": LOGIN_TIMEOUT_S,
         "keepalive_interval": KEEPALIVE_S,
-        "keepalive_count_max": max(int(where.patience_s / KEEPALIVE_S), 1),
+        "keepalive_count_max": max(int(where.keepalive_timeout_s / KEEPALIVE_S), 1),
         "kex_algs": _KEY_EXCHANGE,
         "encryption_algs": ["aes128-gcm@openssh.com", "chacha20-poly1305@openssh.com"],
         "compression_algs": None,

@@ -1,8 +1,8 @@
 """The announcer: tells a provider or a name server where customers must go."""
 
 from holdfast.components.announcer.build import build, declare, place
+from holdfast.components.announcer.probes import probes
 from holdfast.components.announcer.spec import check
-from holdfast.components.announcer.watch import probes
 from holdfast.model.contract import Component, Rules
 
 component = Component(

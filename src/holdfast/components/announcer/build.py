@@ -23,7 +23,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """It starts after the front door, so that the first apply leads nobody to a closed port."""
+    """It starts after the edge, so that the first apply leads nobody to a closed port."""
     return Declaration(needs=(Need("entry", flow=False),))
 
 

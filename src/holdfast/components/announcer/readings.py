@@ -1,7 +1,7 @@
 """What the answer of its probe means."""
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State
 
 _REMEDY = "check announce in the cluster file, and its key; then holdfast apply"
 

@@ -4,10 +4,10 @@ from holdfast.components.app.before_release import prepared
 from holdfast.components.app.build import build, command, declare
 from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
-from holdfast.components.app.foresee import foresee, outage
+from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.spec import AppOptions, files, source, state
-from holdfast.components.app.watch import probes
+from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
 
 component = Component(
@@ -22,7 +22,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda context: (state(context.layer),)),
-    rules=Rules(check=check, foresee=foresee, files=files, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, files=files, outage=outage),
     releases=Releases(source=source, recipe=recipe, prepared=prepared, command=command),
     drills=Drills(faults=faults),
 )

@@ -7,15 +7,15 @@ from datetime import UTC, datetime
 from holdfast.components.app.environment import variables
 from holdfast.components.app.spec import called, folders, home, options_of
 from holdfast.model.component import Context
+from holdfast.model.fields import seconds
 from holdfast.model.parts import File, Once, Package, Part
+from holdfast.model.probes import Output
 from holdfast.model.recipe import places
 from holdfast.model.restore import Prepared
 from holdfast.model.spec import Layer, Source
 from holdfast.model.sql import Migrations, SqlTerms
 from holdfast.model.templates import program, render
 from holdfast.model.terms import LocalSqlTerms
-from holdfast.model.watch import Output
-from holdfast.model.words import seconds
 
 
 def before_release(context: Context, source: Source, runner: str) -> Iterator[Part]:

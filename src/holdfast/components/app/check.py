@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator
 
 from holdfast.components.app.spec import caches, ids_of, options_of, port_of, shards, source
+from holdfast.model.fields import shown
 from holdfast.model.folders import shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
-from holdfast.model.words import shown
 
 # What is done with an application's directory.
 OF_SOURCE = ("before_release", "build", "build_packages", "build_secrets")

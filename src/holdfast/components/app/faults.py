@@ -3,9 +3,9 @@
 from holdfast.components.app.spec import called, options_of, unit
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 from holdfast.model.spec import Layer
-from holdfast.model.watch import Output
 
 # No more address space than it has now: from here on every request for memory fails. The soft limit only, and as the
 # application's own user, who may raise it again. Arguments: unit, user.

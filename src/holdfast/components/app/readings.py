@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned, by_code
-from holdfast.model.watch import Output, Reading, State
 
 _LINE_MAX = 200
 # A job that begins so long after its time is late.

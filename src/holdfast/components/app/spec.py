@@ -4,9 +4,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from holdfast.model.folders import shared
-from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
-from holdfast.model.words import (
+from holdfast.model.fields import (
     Command,
     PackageName,
     ShellCommand,
@@ -16,6 +14,8 @@ from holdfast.model.words import (
     Variable,
     matching,
 )
+from holdfast.model.folders import shared
+from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
 
 PathPrefix = Annotated[
     str,

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from holdfast.components.app.spec import Job, Worker, called, options_of, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
+from holdfast.model.fields import seconds
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import digest
 from holdfast.model.spec import Layer
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms
-from holdfast.model.words import seconds
 
 UNITS = "/etc/systemd/system"
 # So long a job may take to end that was waited for in vain, and to write down how it went, on a busy host, too.

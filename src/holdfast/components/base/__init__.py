@@ -1,8 +1,8 @@
 """The operating system of every host: names, time, journal, kernel settings."""
 
 from holdfast.components.base.build import build, declare, place
+from holdfast.components.base.probes import probes
 from holdfast.components.base.symptoms import SYMPTOMS
-from holdfast.components.base.watch import probes
 from holdfast.model.contract import Component, Diagnostics
 
 component = Component(

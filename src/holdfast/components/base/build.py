@@ -1,6 +1,6 @@
 """What every host gets before any engine."""
 
-from holdfast.model import remains
+from holdfast.model import damaged_data
 from holdfast.model.component import Context, Declaration
 from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, value
 from holdfast.model.programs import host_library
@@ -40,7 +40,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_operators(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2"), mode=0o755),
         File(RESERVE, program(__package__, "reserve"), mode=0o755),
-        File(remains.PROGRAM, program(__package__, "put_aside"), mode=0o755),
+        File(damaged_data.PROGRAM, program(__package__, "put_aside"), mode=0o755),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),
     )
 

@@ -1,7 +1,7 @@
 """What the answers of its probes mean."""
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, by_code
-from holdfast.model.watch import Output, Reading, State
 
 DISK_SCARCE_PERCENT = 90
 # Below that engines stop soon. A reserve that was released is more.

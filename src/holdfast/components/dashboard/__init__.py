@@ -1,7 +1,7 @@
 """dashboard: one page that shows how the cluster is, and why."""
 
 from holdfast.components.dashboard.build import build, declare, place, web_console
-from holdfast.components.dashboard.watch import probes
+from holdfast.components.dashboard.probes import probes
 from holdfast.model.contract import Component, Monitoring
 
 component = Component(

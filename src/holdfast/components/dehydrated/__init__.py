@@ -1,7 +1,7 @@
 """dehydrated: certificates that every browser knows, from an authority that speaks ACME."""
 
 from holdfast.components.dehydrated.build import build, declare, place
-from holdfast.components.dehydrated.watch import probes
+from holdfast.components.dehydrated.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

@@ -16,7 +16,7 @@ CONFIG = "/etc/dehydrated/holdfast.sh"
 RENEW = "/usr/local/lib/holdfast/edge-acme"
 CHOOSE = f"{RENEW}-names.py"
 SERVICE, TIMER = "edge-acme.service", "edge-acme.timer"
-# Nothing listens there: the front door itself answers the authority.
+# Nothing listens there: the edge itself answers the authority.
 PORT = 7904
 
 
@@ -26,7 +26,7 @@ def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Offers the front door on its host a certificate, and the directory with answers to the authority."""
+    """Offers the edge on its host a certificate, and the directory with answers to the authority."""
     terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES)
     entry = Need("entry", scope="here", first=False, flow=False)
     return Declaration((Offer(terms, PORT),), (entry,))

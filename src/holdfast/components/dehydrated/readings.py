@@ -1,7 +1,7 @@
 """What the answers of its probes mean."""
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State
 
 _AGAIN = "it is tried again every hour; systemctl start edge-acme on that host does so now"
 

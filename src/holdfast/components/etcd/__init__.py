@@ -2,9 +2,9 @@
 
 from holdfast.components.etcd.build import build, data_folder, declare, expel
 from holdfast.components.etcd.faults import faults
-from holdfast.components.etcd.spec import check, foresee, outage, place
+from holdfast.components.etcd.probes import irreplaceable, probes, violations
+from holdfast.components.etcd.spec import check, outage, place, weaknesses
 from holdfast.components.etcd.symptoms import SYMPTOMS
-from holdfast.components.etcd.watch import irreplaceable, probes, violations
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -23,7 +23,7 @@ component = Component(
         replicated=True,
         expel=expel,
     ),
-    rules=Rules(check=check, foresee=foresee, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, outage=outage),
     # Restarted last: every restart of a leader costs an election, so there is one and not three.
     leading=Leading(roles=("leader",), violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults),

@@ -4,12 +4,12 @@ import json
 from collections.abc import Callable
 
 from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
-from holdfast.components.etcd.watch import TLS_OPTIONS, curl_options
+from holdfast.components.etcd.probes import TLS_OPTIONS, curl_options
 from holdfast.components.injections import expire_certificate, said
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
-from holdfast.model.watch import Output
 
 # The alarm itself, raised as a member does whose quota is used up: every member refuses writes until it is disarmed.
 _RAISE = """

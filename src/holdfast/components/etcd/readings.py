@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.model.watch import Output, Reading, State, object_in
+from holdfast.model.probes import Output, Reading, State, object_in
 
 _QUOTA_BYTES = 2147483648
 _MAKE_ROOM = "on that host, as root: etcdctl defrag --cluster, then etcdctl alarm disarm"

@@ -72,7 +72,7 @@ def _even(members: tuple[str, ...], layer: str, declared: bool) -> Problem:
     return Problem(("layers", layer, "hosts"), message, hint)
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name a single member, and a zone that takes the majority with it."""
     members = place(spec, layer)
     if len(members) == 1:

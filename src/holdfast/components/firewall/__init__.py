@@ -1,7 +1,7 @@
 """A packet filter whose rules are derived, not written."""
 
 from holdfast.components.firewall.build import build, declare, place
-from holdfast.components.firewall.watch import probes
+from holdfast.components.firewall.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

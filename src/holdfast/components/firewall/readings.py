@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 

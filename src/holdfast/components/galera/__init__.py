@@ -2,13 +2,13 @@
 
 from holdfast.components.galera.activity import activity
 from holdfast.components.galera.archive import back_up, give_back, inventory, open_copy, prove
-from holdfast.components.galera.build import build, declare, handover
+from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.notes import notes
+from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
 from holdfast.components.galera.recovery import restore, search
-from holdfast.components.galera.spec import GaleraOptions, check, foresee, outage
+from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
 from holdfast.components.galera.symptoms import SYMPTOMS
-from holdfast.components.galera.watch import irreplaceable, probes, violations, watches
 from holdfast.model.contract import BackupTasks, Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
 component = Component(
@@ -21,11 +21,11 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda _context: ("/var/lib/mysql",), replicated=True),
-    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
     leading=Leading(
         roles=("writer",),
         standby_roles=("replica",),
-        handover=handover,
+        switchover=switchover,
         violations=violations,
         irreplaceable=irreplaceable,
     ),

@@ -6,7 +6,7 @@ from collections import Counter
 
 from holdfast.model.activity import Activity, ActivityProbe, plain
 from holdfast.model.component import Context
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 PAUSE_S = 0.1
 # Clients come from an address and a port; the cluster's own sessions use the socket.

@@ -23,12 +23,12 @@ from holdfast.components.galera.names import (
 from holdfast.model.backup import Backup, Backups, Copy, Inventory
 from holdfast.model.component import Context
 from holdfast.model.parts import Effect, File, Part, Step, Unit
+from holdfast.model.probes import Output
 from holdfast.model.site_state import STANDBY
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, until_done
 from holdfast.model.templates import render
 from holdfast.model.terms import StoreTerms
-from holdfast.model.watch import Output
 
 UNITS = "/etc/systemd/system"
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

@@ -287,7 +287,7 @@ def _settings(context: Context, at_start: Mapping[str, str]) -> str:
     )
 
 
-def handover(context: Context, to_host: str) -> Task:
+def switchover(context: Context, to_host: str) -> Task:
     """Make another member the writer ("": any that has all changes)."""
     return Task(
         context.member,

@@ -5,8 +5,8 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State, object_in
 from holdfast.model.warnings import Code, Warned, by_code
-from holdfast.model.watch import Output, Reading, State, object_in
 
 # `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
 _DONOR, _SYNCED = 2, 4

@@ -9,9 +9,9 @@ from holdfast.components.galera.names import tool
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.component import Context
 from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError, Search
 from holdfast.model.task import Late, Task
-from holdfast.model.watch import Output, Reading, State
 
 # `service/restore.py` gives a member less time to stop (`STOP_S`) than it has itself.
 HOLD_S, FINISH_S, PREPARE_S = 900.0, 1200.0, 7 * 86400.0

@@ -7,10 +7,10 @@ from pydantic import Field, PlainValidator
 
 from holdfast.components.galera.parameters import fault_of, plain
 from holdfast.model.component import Context
+from holdfast.model.fields import size, size_form
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
-from holdfast.model.words import size, size_form
 
 # Silence of the writer's host until the next one takes writes.
 FAILOVER_S = 8.0
@@ -97,7 +97,7 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
             yield Problem(("layers", layer.name, "parameters", name), wrong.message, wrong.hint, wrong.on_key)
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name a database without a copy or in one zone, and one of which nobody makes backups."""
     hosts = layer.hosts
     zones = {spec.host(name).zone for name in hosts if name != options_of(layer).arbitrator}

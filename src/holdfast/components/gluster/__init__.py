@@ -3,8 +3,8 @@
 from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.notes import notes
-from holdfast.components.gluster.spec import FolderOptions, check, foresee, outage
-from holdfast.components.gluster.watch import irreplaceable, probes
+from holdfast.components.gluster.probes import irreplaceable, probes
+from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -18,7 +18,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
     membership=Membership(data=data, disposable=lambda _context: (VOLUMES,), replicated=True, expel=expel),
     leading=Leading(irreplaceable=irreplaceable),
     drills=Drills(faults=faults),

@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warnings
-from holdfast.model.watch import Output, Reading, State
 
 # So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
 MAJORITY = 2

@@ -56,7 +56,7 @@ def _apart(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(sorted(chosen))
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what the loss of a zone would cost."""
     zones = [spec.host(name).zone for name in layer.hosts]
     shared = next((zone for zone in zones if zones.count(zone) >= MAJORITY), "")

@@ -4,7 +4,7 @@ import csv
 import io
 from collections.abc import Collection
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 # Farms of a database with a name of its own have that after a hyphen.
 _NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "cache"}

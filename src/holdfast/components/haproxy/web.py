@@ -8,10 +8,10 @@ from holdfast.model.parts import literal
 from holdfast.model.spec import Host, Spec
 from holdfast.model.terms import BalancerTerms, HttpTerms
 
-# Where hosts say how their applications are, and where the front doors of other edge hosts come.
+# Where hosts say how their applications are, and where the edges of other edge hosts come.
 HEALTH_PORT, WEB_PORT = 7902, 7906
 USER = "haproxy"
-# Where the front door of this host comes: one socket for any server, and one for each host of applications.
+# Where the edge of this host comes: one socket for any server, and one for each host of applications.
 SOCKETS = "/run/haproxy/web"
 DRAIN = "/usr/local/lib/holdfast/edge-drain"
 LEAVE = "/usr/local/lib/holdfast/edge-leave"

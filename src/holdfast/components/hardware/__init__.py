@@ -1,7 +1,7 @@
 """Disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
 
 from holdfast.components.hardware.build import build, declare, place
-from holdfast.components.hardware.watch import probes
+from holdfast.components.hardware.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

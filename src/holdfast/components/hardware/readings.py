@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warnings, by_code
-from holdfast.model.watch import Output, Reading, State
 
 Device = Mapping[str, Any]
 

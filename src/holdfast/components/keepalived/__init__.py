@@ -2,11 +2,11 @@
 
 from holdfast.components.keepalived.build import build, declare, drain_host, outage, place
 from holdfast.components.keepalived.faults import MILESTONES, faults
+from holdfast.components.keepalived.probes import probes, violations
 from holdfast.components.keepalived.symptoms import SYMPTOMS
-from holdfast.components.keepalived.watch import probes, violations
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Rules
 
-# No handover: a restart sends priority 0 first, and another host takes the address at once. The holder
+# No switchover: a restart sends priority 0 first, and another host takes the address at once. The holder
 # still comes last, so that the address moves once and not with every host.
 component = Component(
     name="keepalived",

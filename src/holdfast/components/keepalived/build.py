@@ -45,7 +45,7 @@ def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Needs the front door on its own host (that is what it checks), and talks VRRP to its peers."""
+    """Needs the edge on its own host (that is what it checks), and talks VRRP to its peers."""
     peers = (Peer(VRRP_PROTOCOL, "VRRP adverts", "vrrp"), Peer(PEER_PORT, "who holds the address?", "udp"))
     return Declaration(needs=(Need("entry", scope="here"),), peers=peers)
 

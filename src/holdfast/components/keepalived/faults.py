@@ -6,8 +6,8 @@ from holdfast.components.injections import drop_packets, read_dropped
 from holdfast.components.keepalived.build import UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
-from holdfast.model.watch import Output
 
 _TABLE = "holdfast_drill_announce"
 # The interface is the one with the host's own address. This engine's ARP packets do not pass the ARP filter of the

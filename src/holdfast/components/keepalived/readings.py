@@ -1,6 +1,6 @@
 """What the answers of its probes mean."""
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 HOLDER, STANDBY = "holder", "standby"
 
@@ -18,7 +18,7 @@ def read_vrrp(output: Output) -> Reading:
         why = facts.pop("why", "")
         return Reading(State.DEGRADED if why else State.OK, role, why, facts)
     if facts["unit"] == "active":
-        why = "vip-watch does not run: the address would stay on this host although its front door does not answer"
+        why = "vip-watch does not run: the address would stay on this host although its edge does not answer"
         return Reading(State.DEGRADED, role, why, facts)
     if facts["unit"] in ("activating", "reloading"):
         return Reading(State.STARTING, role, "keepalived is starting", facts)

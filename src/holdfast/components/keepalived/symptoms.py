@@ -5,8 +5,8 @@ from holdfast.model.diagnosis import Rank, Symptom
 SYMPTOMS = (
     Symptom(
         Rank.SILENCE,
-        r"^the front door of this host does not answer",
-        "the front door of {host} takes connections and does not answer",
+        r"^the edge of this host does not answer",
+        "the edge of {host} takes connections and does not answer",
         "holdfast logs --host {host} --app edge shows its last words",
     ),
     Symptom(Rank.FOLLOWS, r"Entering MASTER STATE", "{host} took the floating address"),

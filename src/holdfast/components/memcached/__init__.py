@@ -3,8 +3,8 @@
 from holdfast.components.memcached.build import build, declare
 from holdfast.components.memcached.faults import faults
 from holdfast.components.memcached.notes import notes
-from holdfast.components.memcached.spec import MemcachedOptions, foresee
-from holdfast.components.memcached.watch import probes
+from holdfast.components.memcached.probes import probes
+from holdfast.components.memcached.spec import MemcachedOptions, weaknesses
 from holdfast.model.contract import Component, Drills, Rules
 
 # Not vital: an application makes what it does not find there, so a dead server costs customers time, not service.
@@ -17,6 +17,6 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(foresee=foresee, notes=notes),
+    rules=Rules(weaknesses=weaknesses, notes=notes),
     drills=Drills(faults=faults),
 )

@@ -1,11 +1,11 @@
 """What only this engine can suffer: it forgets everything at once, on all servers."""
 
 from holdfast.components.memcached.build import PORT
+from holdfast.components.memcached.probes import ASK
 from holdfast.components.memcached.readings import counters
-from holdfast.components.memcached.watch import ASK
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 # Arguments: address, port.
 _FLUSH = r"""

@@ -4,8 +4,8 @@ from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
+from holdfast.model.fields import size, size_form
 from holdfast.model.spec import Finding, Layer, ShardedOptions, SiteOptions, Spec
-from holdfast.model.words import size, size_form
 
 _MEGABYTES = {"mb": 1, "gb": 1024}
 
@@ -26,7 +26,7 @@ class MemcachedOptions(ShardedOptions):
         return int(self.maxmemory[:-2]) * _MEGABYTES[self.maxmemory[-2:]]
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what is lost with a server, as there are no copies; and who else reads what an application keeps."""
     hosts = len(layer.hosts)
     share = f"1/{hosts} of the keys" if hosts > 1 else "all keys"

@@ -1,17 +1,17 @@
-"""The front door: TLS, HTTP/2, and the way to every application server."""
+"""The edge: TLS, HTTP/2, and the way to every application server."""
 
 from holdfast.components.nginx.build import build, declare, drain_host
 from holdfast.components.nginx.faults import faults
 from holdfast.components.nginx.notes import notes
-from holdfast.components.nginx.own import examine, files
-from holdfast.components.nginx.spec import NginxOptions, check, foresee, outage
+from holdfast.components.nginx.own_certificate import examine, files
+from holdfast.components.nginx.probes import probes
+from holdfast.components.nginx.spec import NginxOptions, check, outage, weaknesses
 from holdfast.components.nginx.symptoms import SYMPTOMS
-from holdfast.components.nginx.watch import probes
 from holdfast.model.contract import Component, Diagnostics, Drills, Rules
 
 component = Component(
     name="nginx",
-    purpose="the front door: handles HTTPS and passes requests on",
+    purpose="the edge: handles HTTPS and passes requests on",
     kind="edge",
     default=True,
     options=NginxOptions,
@@ -23,7 +23,7 @@ component = Component(
     rules=Rules(
         not_in_lab=("acme", "acme_server", "announce", "certificate", "key", "interface"),
         check=check,
-        foresee=foresee,
+        weaknesses=weaknesses,
         notes=notes,
         outage=outage,
         files=files,

@@ -1,4 +1,4 @@
-"""The front door of one edge host."""
+"""The edge of one edge host."""
 
 import re
 from dataclasses import asdict

@@ -6,8 +6,8 @@ from holdfast.components.injections import expire_certificate, reload_unit, swap
 from holdfast.components.nginx.build import CERTIFICATE, CONFIG, HTTPS_PORT, KEY, UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
-from holdfast.model.watch import Output
 
 _LOGS = "/var/log/nginx"
 # The last line is one that no server understands.
@@ -60,8 +60,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "nginx-workers-hang",
             "stop the workers on {hosts}; the master and the open ports stay",
             "vip_holder",
-            "the floating address moves to a host whose front door answers",
-            "the front door of {hosts} takes connections and never answers: its workers are stopped",
+            "the floating address moves to a host whose edge answers",
+            "the edge of {hosts} takes connections and never answers: its workers are stopped",
             _each(known, _hang),
             ("A7",),
         ),
@@ -85,10 +85,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
         ),
         Fault(
             "nginx-certificate",
-            "let the front door of {hosts} show a certificate that has expired",
+            "let the edge of {hosts} show a certificate that has expired",
             "vip_standby",
             "clients are served by the holder of the floating address, whose certificate is good",
-            "the certificate of the front door on {hosts} has expired",
+            "the certificate of the edge on {hosts} has expired",
             _each(known, _expire),
             ("E6",),
         ),

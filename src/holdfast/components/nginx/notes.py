@@ -24,7 +24,7 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
         )
     else:
         way = "There is no floating address and no load balancer, so nothing steers visitors away from a dead server."
-    yield Note(Topic.ARCHITECTURE, f"The front door is nginx. {way}")
+    yield Note(Topic.ARCHITECTURE, f"The edge is nginx. {way}")
     if options.acme:
         yield Note(Topic.SECURITY, "The certificate for HTTPS renews itself (ACME).")
     elif options.certificate:

@@ -3,8 +3,8 @@
 import re
 from datetime import datetime
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State
 
 _ACTIVE = re.compile(r"Active connections: (\d+)")
 _TOTALS = re.compile(r"^ (\d+) (\d+) (\d+) $", re.MULTILINE)

@@ -6,9 +6,9 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from holdfast.model.component import Context
+from holdfast.model.fields import Domain, Network, UrlPath
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
-from holdfast.model.words import Domain, Network, UrlPath
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
 BALANCER_S = 15.0
@@ -114,8 +114,8 @@ def _certificate(layer: Layer) -> tuple[Problem, ...]:
     return (Problem(("layers", layer.name, given), message, "give both, or none (the cluster's own CA then signs)"),)
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what a single front door, or several without an address that moves, would cost; and a wrong name."""
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+    """Return what a single edge, or several without an address that moves, would cost; and a wrong name."""
     return (*_alone(layer), *_nobodys(spec, layer))
 
 
@@ -143,7 +143,7 @@ def _nobodys(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 def _alone(layer: Layer) -> tuple[Finding, ...]:
     hosts, options = layer.hosts, options_of(layer)
     if len(hosts) == 1:
-        return (Finding("one host is the front door: without it no visitor gets in", hosts[0], "add a second host"),)
+        return (Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host"),)
     if options.vip or options.trusted_proxies:
         return ()
     what = "no floating address: clients of an edge host that dies are led to no other one"

@@ -1,4 +1,4 @@
-"""What visitors of the front door saw."""
+"""What visitors of the edge saw."""
 
 from holdfast.model.diagnosis import Rank, Symptom
 

@@ -1,7 +1,7 @@
 """Updates of packages, one host at a time: the same program for `holdfast patch` and for the schedule."""
 
 from holdfast.components.patcher.build import build, check, declare, look_after, place
-from holdfast.components.patcher.watch import probes
+from holdfast.components.patcher.probes import probes
 from holdfast.model.contract import Component, Monitoring, Rules
 
 component = Component(

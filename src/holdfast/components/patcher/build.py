@@ -92,7 +92,7 @@ def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Par
 
 
 def _as_data(neighbour: Neighbour) -> dict[str, Any]:
-    task, drain = neighbour.handover, neighbour.drain_host
+    task, drain = neighbour.switchover, neighbour.drain_host
     found = {
         "name": neighbour.member.component,
         "vital": neighbour.vital,

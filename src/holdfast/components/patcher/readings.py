@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned, by_code
-from holdfast.model.watch import Output, Reading, State
 
 DAY_S = 86400
 # The timer fetches apt's lists four times a day.

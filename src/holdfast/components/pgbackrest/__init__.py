@@ -3,10 +3,10 @@
 from holdfast.components.pgbackrest.build import build, data, declare
 from holdfast.components.pgbackrest.faults import faults
 from holdfast.components.pgbackrest.inventory import inventory
-from holdfast.components.pgbackrest.spec import check, files, foresee, place, places
+from holdfast.components.pgbackrest.probes import probes
+from holdfast.components.pgbackrest.spec import check, files, place, places, weaknesses
 from holdfast.components.pgbackrest.state import state_copies
 from holdfast.components.pgbackrest.tasks import back_up, give_back, open_copy, prove
-from holdfast.components.pgbackrest.watch import probes
 from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 from holdfast.model.storage import BackupOptions
 
@@ -22,7 +22,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, foresee=foresee, files=files, not_in_lab=("to",)),
+    rules=Rules(check=check, weaknesses=weaknesses, files=files, not_in_lab=("to",)),
     membership=Membership(data=data, archives=places),
     backups=BackupTasks(
         inventory=inventory,

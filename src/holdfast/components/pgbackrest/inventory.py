@@ -8,8 +8,8 @@ from typing import Any
 from holdfast.components.pgbackrest.build import PROGRAM
 from holdfast.model.backup import Backup, Backups, Inventory
 from holdfast.model.component import Context
+from holdfast.model.probes import Output
 from holdfast.model.storage import repositories
-from holdfast.model.watch import Output
 
 KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
 

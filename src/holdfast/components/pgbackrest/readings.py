@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State, state_fault
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State, state_fault
 
 # A repository that was away for a moment gets what it missed within half a minute.
 WAITS_S = 120

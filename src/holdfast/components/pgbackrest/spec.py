@@ -65,7 +65,7 @@ def files(layer: Layer) -> Mapping[str, str]:
     }
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name copies that one failure takes together, or one thief."""
     every = repositories(spec, layer) if layer.hosts else ()
     if not every:

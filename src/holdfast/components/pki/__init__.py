@@ -1,7 +1,7 @@
 """The cluster's own certificates."""
 
 from holdfast.components.pki.build import build, declare, place
-from holdfast.components.pki.watch import probes
+from holdfast.components.pki.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

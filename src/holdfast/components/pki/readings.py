@@ -2,7 +2,7 @@
 
 from datetime import datetime
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 # A host renews its own when 30 days are left, and tries again each day: by now it has failed for five days.
 WARN_DAYS = 25

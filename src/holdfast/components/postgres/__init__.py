@@ -5,10 +5,10 @@ from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
 from holdfast.components.postgres.names import own_names
 from holdfast.components.postgres.notes import notes
-from holdfast.components.postgres.operations import handover, restore, search
-from holdfast.components.postgres.spec import PostgresOptions, check, foresee, outage
+from holdfast.components.postgres.operations import restore, search, switchover
+from holdfast.components.postgres.probes import irreplaceable, probes, violations, watches
+from holdfast.components.postgres.spec import PostgresOptions, check, outage, weaknesses
 from holdfast.components.postgres.symptoms import SYMPTOMS
-from holdfast.components.postgres.watch import irreplaceable, probes, violations, watches
 from holdfast.model.contract import Component, Diagnostics, Drills, Leading, Membership, Recovery, Rules
 
 component = Component(
@@ -23,11 +23,11 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda context: (own_names(context).data,), replicated=True),
-    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
+    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
     leading=Leading(
         roles=("leader",),
         standby_roles=("sync standby",),
-        handover=handover,
+        switchover=switchover,
         violations=violations,
         irreplaceable=irreplaceable,
     ),

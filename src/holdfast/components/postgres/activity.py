@@ -7,7 +7,7 @@ from collections import Counter
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
 from holdfast.model.activity import Activity, ActivityProbe, plain
 from holdfast.model.component import Context
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 PAUSE_S = 0.1
 # The superuser's sessions are those of the cluster itself.

@@ -15,8 +15,8 @@ from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
-from holdfast.model.watch import Output
 
 # In a database that others own, nothing of theirs may be called in the place of PostgreSQL's own functions.
 _SQL = (*AS_POSTGRES, "env", "PGOPTIONS=-c search_path=", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")

@@ -8,15 +8,15 @@ from typing import Any
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.member import Member
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError, Search
 from holdfast.model.task import Late, Task, leaves
-from holdfast.model.watch import Output, Reading, State
 
 # `service/restore.py` gives a member less time to stop (`STOP_S`) than it has itself.
 HOLD_S, RESTORE_S = 900.0, 48 * 3600.0
 
 
-def handover(context: Context, to_host: str) -> Task:
+def switchover(context: Context, to_host: str) -> Task:
     """Switch over to a host ("": the best replica) and wait until it leads and this member follows it."""
     target = (to_host,) if to_host else ()
     return Task(

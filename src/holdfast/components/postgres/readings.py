@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.model.watch import Output, Reading, State, object_in
+from holdfast.model.probes import Output, Reading, State, object_in
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})

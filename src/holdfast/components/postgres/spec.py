@@ -178,7 +178,7 @@ def _too_few(hosts: tuple[str, ...], name: str, value: Scalar) -> Wrong | None:
     return Wrong(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name a database without replica, in one zone, and promises that the engine cannot keep."""
     hosts = layer.hosts
     found = (*_copies(hosts), *_zones(spec, hosts), *_durability(spec, layer))

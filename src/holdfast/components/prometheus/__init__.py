@@ -4,9 +4,9 @@ from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, data, declare
 from holdfast.components.prometheus.members import drain_host, look_after
 from holdfast.components.prometheus.notes import notes
-from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, foresee, place, servers
+from holdfast.components.prometheus.probes import probes
+from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, place, servers, weaknesses
 from holdfast.components.prometheus.symptoms import SYMPTOMS
-from holdfast.components.prometheus.watch import probes
 from holdfast.model.contract import Component, Diagnostics, Membership, Monitoring, Rules
 
 component = Component(
@@ -23,7 +23,12 @@ component = Component(
     probes=probes,
     drain_host=drain_host,
     rules=Rules(
-        check=check, foresee=foresee, notes=notes, files=files, examine=examine, not_in_lab=("alerts", "heartbeat")
+        check=check,
+        weaknesses=weaknesses,
+        notes=notes,
+        files=files,
+        examine=examine,
+        not_in_lab=("alerts", "heartbeat"),
     ),
     membership=Membership(data=data, archives=servers),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

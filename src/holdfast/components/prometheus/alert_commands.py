@@ -4,13 +4,13 @@ import json
 from datetime import datetime
 
 from holdfast.components.prometheus.build import ALERTS_PORT
+from holdfast.components.prometheus.probes import ASK
 from holdfast.components.prometheus.routes import PEOPLE
 from holdfast.components.prometheus.spec import options_of, servers
-from holdfast.components.prometheus.watch import ASK
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
+from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
-from holdfast.model.watch import Output
 
 # It ends by itself, and people are told of that, too. The engine counts what was taken by those it is sent to, and
 # repeats in its journal what they say when they refuse it.

@@ -8,9 +8,9 @@ from holdfast.components.prometheus import routes, rules
 from holdfast.components.prometheus.alerts import CHARTS, LIMITS, OF_HOSTS, OF_MONITORING
 from holdfast.components.prometheus.spec import files, options_of, servers
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
+from holdfast.model.damaged_data import put_aside
 from holdfast.model.monitoring import MetricsTerms, page_url
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, value
-from holdfast.model.remains import put_aside
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, FiguresTerms

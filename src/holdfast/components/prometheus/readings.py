@@ -1,6 +1,6 @@
 """What the answers of its probes mean."""
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 
 def read_code(output: Output) -> Reading:

@@ -6,10 +6,10 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
+from holdfast.model.fields import matching
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import Days, Server, Word
-from holdfast.model.words import matching
 
 Mailbox = Annotated[str, AfterValidator(matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org"))]
 
@@ -111,7 +111,7 @@ def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime)
     )
 
 
-def foresee(_spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(_spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name what nobody would hear of."""
     if not layer.hosts:
         return ()

@@ -2,10 +2,10 @@
 
 from holdfast.components.restic.build import build, data, declare
 from holdfast.components.restic.inventory import inventory
+from holdfast.components.restic.probes import probes
 from holdfast.components.restic.spec import place
 from holdfast.components.restic.state import state_copies
 from holdfast.components.restic.tasks import back_up, bring_back
-from holdfast.components.restic.watch import probes
 from holdfast.model.contract import BackupTasks, Component, Membership
 
 component = Component(

@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.components.restic.build import PROGRAM
 from holdfast.model.backup import Backup, Backups, Inventory
 from holdfast.model.component import Context
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 
 
 def inventory(_context: Context, _thorough: bool) -> Inventory:

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model.probes import Output, Reading, State, state_fault
 from holdfast.model.warnings import Code, Warned, by_code
-from holdfast.model.watch import Output, Reading, State, state_fault
 
 # Made once an hour; a large one takes its time.
 OLD_S = 4 * 3600

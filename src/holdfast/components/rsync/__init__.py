@@ -1,7 +1,7 @@
 """rsync: the shared folder of a standby site follows that of the site in charge."""
 
 from holdfast.components.rsync.build import build, declare, place
-from holdfast.components.rsync.watch import probes
+from holdfast.components.rsync.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

@@ -1,7 +1,7 @@
 """holdfast-site: every host knows which of two sites is in charge, and serves only if its own one is."""
 
 from holdfast.components.sitekeeper.build import begin_term, build, declare, place
-from holdfast.components.sitekeeper.watch import probes
+from holdfast.components.sitekeeper.probes import probes
 from holdfast.model.contract import Component, Leading
 
 component = Component(

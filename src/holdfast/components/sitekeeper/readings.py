@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from holdfast.host import records
 from holdfast.model import site_state
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import SiteView
 from holdfast.model.warnings import Code
-from holdfast.model.watch import Output, Reading, State
 
 # A heartbeat is written, read and passed on once a second each; more than this is lag.
 READY_S = 10.0

@@ -1,7 +1,7 @@
 """syslog-ng: sends the log lines of every host to the servers that keep them."""
 
 from holdfast.components.syslogng.build import build, declare, place
-from holdfast.components.syslogng.watch import probes
+from holdfast.components.syslogng.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 _SENDER = re.compile(r"^to (\S+)$", re.MULTILINE)
 _DROPPED = re.compile(r"^dst\.http;.*;dropped;(\d+)$", re.MULTILINE)

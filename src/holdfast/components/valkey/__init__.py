@@ -1,10 +1,10 @@
 """The cache: one primary, replicas, and sentinels that agree on who leads."""
 
-from holdfast.components.valkey.build import build, data, declare, handover, place
+from holdfast.components.valkey.build import build, data, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
 from holdfast.components.valkey.notes import notes
-from holdfast.components.valkey.spec import ValkeyOptions, check, foresee, outage
-from holdfast.components.valkey.watch import irreplaceable, probes, violations, watches
+from holdfast.components.valkey.probes import irreplaceable, probes, violations, watches
+from holdfast.components.valkey.spec import ValkeyOptions, check, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(
@@ -20,7 +20,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data, replicated=True),
-    rules=Rules(check=check, foresee=foresee, notes=notes, outage=outage),
-    leading=Leading(roles=("primary",), handover=handover, violations=violations, irreplaceable=irreplaceable),
+    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
+    leading=Leading(roles=("primary",), switchover=switchover, violations=violations, irreplaceable=irreplaceable),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
 )

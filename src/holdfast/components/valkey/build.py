@@ -5,9 +5,9 @@ import json
 from holdfast.components.valkey.names import Names, names_of
 from holdfast.components.valkey.spec import min_replicas, options_of, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
+from holdfast.model.damaged_data import PROGRAM
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, value
 from holdfast.model.programs import launcher, package
-from holdfast.model.remains import PROGRAM
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, leaves
@@ -67,7 +67,7 @@ def _flush(names: Names) -> tuple[Part, ...]:
     return (*(File(f"/etc/systemd/system/{unit}.{kind}", text) for kind, text in texts.items()), Unit(f"{unit}.path"))
 
 
-def handover(context: Context, to_host: str) -> Task:
+def switchover(context: Context, to_host: str) -> Task:
     """Hand the lead to a replica ("": to any) without losing an accepted write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
     return Task(

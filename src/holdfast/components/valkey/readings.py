@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, by_code
-from holdfast.model.watch import Output, Reading, State
 
 PRIMARY, REPLICA, WATCHER = "primary", "replica", "sentinel"
 # Commands by which programs queue jobs; pages and sessions are kept by others.

@@ -7,9 +7,9 @@ from pydantic import AfterValidator, Field, PlainValidator
 
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
+from holdfast.model.fields import WordError, size, size_form
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
-from holdfast.model.words import WordError, size, size_form
 
 SENTINELS = 3
 # Silence of the primary until another one takes writes: measured 2.0 to 2.2 s.
@@ -97,7 +97,7 @@ def min_replicas(layer: Layer) -> int:
     return 1 if len(layer.hosts) >= 3 else 0
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what the loss of a host or zone would cost the cache, and what it throws away by itself."""
     return (*_lost_jobs(spec, layer), *_lost_hosts(spec, layer))
 

@@ -2,9 +2,9 @@
 
 from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare
 from holdfast.components.victorialogs.notes import notes
+from holdfast.components.victorialogs.probes import probes
 from holdfast.components.victorialogs.search import log_search
-from holdfast.components.victorialogs.spec import LogsOptions, foresee, servers
-from holdfast.components.victorialogs.watch import probes
+from holdfast.components.victorialogs.spec import LogsOptions, servers, weaknesses
 from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(
@@ -20,6 +20,6 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda _context: (DAYS, ARCHIVE), archives=servers),
-    rules=Rules(foresee=foresee, notes=notes),
+    rules=Rules(weaknesses=weaknesses, notes=notes),
     monitoring=Monitoring(log_search=log_search),
 )

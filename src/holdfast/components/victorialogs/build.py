@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 from holdfast.components.victorialogs.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Offer
+from holdfast.model.damaged_data import put_aside
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, value
-from holdfast.model.remains import put_aside
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms

@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 _FIGURE = re.compile(r"^(vl_[a-z_]+)(?:\{[^}]*\})? ([0-9.e+-]+)$", re.MULTILINE)
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from holdfast.components.victorialogs.build import FOLDER, PORT
 from holdfast.model.component import Context
 from holdfast.model.logs import LEVELS, LogLine, LogQuery, LogSearch
-from holdfast.model.watch import object_in
+from holdfast.model.probes import object_in
 
 MILDEST = len(LEVELS) - 1
 

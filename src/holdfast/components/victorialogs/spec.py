@@ -4,9 +4,9 @@ from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
+from holdfast.model.fields import size, size_form
 from holdfast.model.spec import Finding, Layer, Options, Spec
 from holdfast.model.storage import Days
-from holdfast.model.words import size, size_form
 
 LINE_BYTES = 50
 # A rule of thumb: even a quiet server writes a line a second.
@@ -53,7 +53,7 @@ def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return spec.pair(layer.hosts) if layer.hosts else ()
 
 
-def foresee(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name lines that are lost early: with one host, or for lack of room."""
     return (*_alone(spec, layer), *_cramped(spec, layer))
 

@@ -1,7 +1,7 @@
 """holdfast-watch: a dead leader's host is fenced and deposed within seconds instead of at the end of its lease."""
 
 from holdfast.components.watcher.build import build, declare, place
-from holdfast.components.watcher.watch import probes
+from holdfast.components.watcher.probes import probes
 from holdfast.model.contract import Component
 
 component = Component(

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from holdfast.model.watch import Output, Reading, State
+from holdfast.model.probes import Output, Reading, State
 
 # It writes its status every 5 s.
 OLD_S = 20.0

@@ -11,9 +11,9 @@ from holdfast.design.errors import Located, SpecError
 from holdfast.design.parse import located
 from holdfast.design.planning.answers import Money
 from holdfast.design.planning.units import number
-from holdfast.design.settle import settle
+from holdfast.design.validate import settle
+from holdfast.model.fields import WordError
 from holdfast.model.spec import Problem
-from holdfast.model.words import WordError
 
 PRICES = """\
 # Prices a month, without tax and without fees for traffic. They are rough estimates, not quotes:

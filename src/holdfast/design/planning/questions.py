@@ -12,11 +12,11 @@ from typing import Any
 
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
-from holdfast.design.planning import readers, software
+from holdfast.design.planning import parsers, software
 from holdfast.design.planning.answers import Answers, Business, Counted, Traffic
 from holdfast.design.planning.size import busy_per_s
 from holdfast.design.planning.units import NUMBER, amount, per, plain
-from holdfast.model.words import WordError, shown
+from holdfast.model.fields import WordError, shown
 
 LONGEST_ANSWER = 200
 # A call to an API is less work than a whole page: a rule of thumb.
@@ -49,45 +49,45 @@ _QUESTIONS = (
         "business",
         "What is the application for?",
         "shop, site, service (an app or API), association, records (of a clinic, an office)",
-        readers.business,
+        parsers.business,
         "shop",
     ),
-    Question("software", "What is it built with?", ", ".join(map(str, software.SOFTWARE)), readers.software),
+    Question("software", "What is it built with?", ", ".join(map(str, software.SOFTWARE)), parsers.software),
     Question(
         "database",
         "Which database does it use today?",
         ", ".join(map(str, software.DATABASES)).replace("external", "external (somebody else runs it)"),
-        readers.database,
+        parsers.database,
     ),
     Question(
         "traffic",
         "How busy is it usually?",
         "40,000 visits a month, 200 orders a day, 500 requests a second",
-        readers.traffic,
+        parsers.traffic,
         "5,000 visits a day",
     ),
     Question(
-        "peak", "How busy is your busiest day?", "10 times as much, 50 % more, the same, 3,000 orders", readers.peak
+        "peak", "How busy is your busiest day?", "10 times as much, 50 % more, the same, 3,000 orders", parsers.peak
     ),
-    Question("growth", "How much will traffic grow in a year?", "20 %, 10 times, none", readers.growth, "20 %"),
-    Question("data", "How large is the database, without uploads?", "500 MB, 1 TB", readers.data_gb, unit="_gb"),
+    Question("growth", "How much will traffic grow in a year?", "20 %, 10 times, none", parsers.growth, "20 %"),
+    Question("data", "How large is the database, without uploads?", "500 MB, 1 TB", parsers.data_gb, unit="_gb"),
     Question(
-        "data_growth", "How fast does the database grow?", "5 GB a year, 1 GB a month", readers.yearly_gb, unit="_gb"
+        "data_growth", "How fast does the database grow?", "5 GB a year, 1 GB a month", parsers.yearly_gb, unit="_gb"
     ),
     Question(
         "uploads",
         "How much room do uploaded files take, such as photographs and documents?",
         "15 GB, none (also if they are in object storage)",
-        readers.uploads_gb,
+        parsers.uploads_gb,
         "5 GB",
         "_gb",
     ),
-    Question("uploads_growth", "How fast do uploads grow?", "5 GB a year, none", readers.yearly_gb, unit="_gb"),
+    Question("uploads_growth", "How fast do uploads grow?", "5 GB a year, none", parsers.yearly_gb, unit="_gb"),
     Question(
         "outage",
         "When a server dies, how long may the outage last?",
         "10 seconds, 5 minutes, 4 hours",
-        readers.outage_s,
+        parsers.outage_s,
         "5 minutes",
         "_s",
     ),
@@ -95,7 +95,7 @@ _QUESTIONS = (
         "downtime",
         "Do you have a goal for all outages of a year together?",
         "99.9 %, 4 hours a year, no goal",
-        readers.downtime_s,
+        parsers.downtime_s,
         "no goal",
         "_s",
     ),
@@ -103,42 +103,42 @@ _QUESTIONS = (
         "loss",
         "When a server dies, how much saved data may be lost?",
         "a few seconds, none, never (like none, but saving stops while there is no second copy)",
-        readers.loss,
+        parsers.loss,
         "none",
     ),
     Question(
         "staff",
         "Who will look after the servers?",
         "nobody, a developer, an administrator or agency, a team on call",
-        readers.staff,
+        parsers.staff,
         "a developer",
     ),
     Question(
         "hosting",
         "Where will the servers be?",
         "own (your room or rack), rented (Hetzner, OVH and the like), AWS, Azure, Google",
-        readers.hosting,
+        parsers.hosting,
         "rented",
     ),
     Question(
         "second_place",
         "What do you want in a second place, in case of a fire?",
         "backups, standby (servers that can take over), none",
-        readers.second_place,
+        parsers.second_place,
         "backups",
     ),
-    Question("budget", "What may it cost a month, without wages?", "150 EUR, 20k a year", readers.budget, "no limit"),
+    Question("budget", "What may it cost a month, without wages?", "150 EUR, 20k a year", parsers.budget, "no limit"),
     Question(
-        "servers", "How many servers do you want in the main place?", "3, 5", readers.servers, "any", asked=False
+        "servers", "How many servers do you want in the main place?", "3, 5", parsers.servers, "any", asked=False
     ),
     Question(
-        "logs", "How long must logs be kept?", "90 days, 10 years", readers.logs_s, "30 days", "_s", asked=False
+        "logs", "How long must logs be kept?", "90 days, 10 years", parsers.logs_s, "30 days", "_s", asked=False
     ),
     Question(
         "page_ms",
         "How much processor time does one request take? `holdfast load` measures it.",
         "30 ms",
-        readers.page_ms,
+        parsers.page_ms,
         asked=False,
     ),
 )
@@ -193,7 +193,7 @@ def _assumed(key: str, earlier: Mapping[str, Any], given: Mapping[str, str]) -> 
     """Return what follows from earlier answers. At today's traffic, data is taken to grow by a quarter a year."""
     rules: dict[str, Callable[[], Any]] = {
         "software": lambda: _product(given.get("business", "")),
-        "database": lambda: _mentioned(readers.database, given.get("software", "")) or earlier["software"].database,
+        "database": lambda: _mentioned(parsers.database, given.get("software", "")) or earlier["software"].database,
         "peak": lambda: 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0,
         "data": lambda: 5.0 if earlier["database"].in_cluster else 0.0,
         "data_growth": lambda: earlier["data_gb"] * earlier["growth"] / 4,
@@ -209,7 +209,7 @@ def _is_api(earlier: Mapping[str, Any]) -> bool:
 
 def _product(business: str) -> software.Software:
     """Return the PHP product in "a shop with WordPress". Other names are ordinary words: "a shop for windows"."""
-    found = _mentioned(readers.software, business)
+    found = _mentioned(parsers.software, business)
     return found if found and found.hosted else software.UNKNOWN
 
 

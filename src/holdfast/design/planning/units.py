@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import TypeVar
 
-from holdfast.model.words import WordError, shown
+from holdfast.model.fields import WordError, shown
 
 T = TypeVar("T")
 

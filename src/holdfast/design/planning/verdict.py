@@ -150,7 +150,7 @@ def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[s
     return {
         "staff": f"{hosted} with daily backups, where the provider does that work. Or hire an agency for about "
         f"{cluster.hours} hours a month (`staff: agency`).",
-        "outage": "Give every layer three hosts, and the front door a floating address or a load balancer."
+        "outage": "Give every layer three hosts, and the edge a floating address or a load balancer."
         if isinf(cluster.outage_s)
         else f"Allow more time in `outage`, and let clients try again meanwhile. {slow}",
         "downtime": f"{second} If you meant dead servers only, give that limit as `outage` and drop `downtime`.",

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from holdfast.drills.check.messages import at, judged, unknown
 from holdfast.drills.check.values import BankHistory
-from holdfast.drills.check.words import at, judged, unknown
 from holdfast.drills.record import CheckResult
 
 

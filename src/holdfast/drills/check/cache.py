@@ -3,8 +3,8 @@
 import math
 from collections.abc import Iterable, Sequence
 
+from holdfast.drills.check.messages import at, judged, unknown
 from holdfast.drills.check.values import CacheHistory
-from holdfast.drills.check.words import at, judged, unknown
 from holdfast.drills.history import Outcome, Request
 from holdfast.drills.record import CheckResult
 

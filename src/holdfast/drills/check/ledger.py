@@ -7,10 +7,10 @@ written and for what was read at the primary endpoint. docs/explanation/checker.
 from collections import Counter
 from collections.abc import Iterable
 
+from holdfast.drills.check.ledger_index import LedgerIndex, places, union, view_of
+from holdfast.drills.check.messages import at, few, judged, unknown
 from holdfast.drills.check.ordering import dual_primary, fork, future, session, stale
 from holdfast.drills.check.values import LedgerHistory
-from holdfast.drills.check.view import View, places, union, view_of
-from holdfast.drills.check.words import at, few, judged, unknown
 from holdfast.drills.record import CheckResult
 
 NO_FINAL = "Nothing could be read back in the end."
@@ -39,7 +39,7 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
     )
 
 
-def _lost(view: View) -> CheckResult:
+def _lost(view: LedgerIndex) -> CheckResult:
     """A member that lacks the key is enough: which one leads tomorrow is not known today."""
     total = view.acked.bit_count()
     if not view.finals:
@@ -54,13 +54,13 @@ def _lost(view: View) -> CheckResult:
     )
 
 
-def _missing(view: View, place: int) -> str:
+def _missing(view: LedgerIndex, place: int) -> str:
     write = view.writes[place]
     lacking = [member for member, keys in view.finals.items() if not keys.bits >> place & 1]
     return f"{write.key}, acknowledged at {at(write.ended_s)}, is not on {few(lacking)}"
 
 
-def _phantom(view: View) -> CheckResult:
+def _phantom(view: LedgerIndex) -> CheckResult:
     if not view.answers:
         return unknown("phantom", NO_READ)
     return judged(
@@ -71,7 +71,7 @@ def _phantom(view: View) -> CheckResult:
     )
 
 
-def _resurrected(view: View) -> CheckResult:
+def _resurrected(view: LedgerIndex) -> CheckResult:
     if not view.answers:
         return unknown("resurrected", NO_READ)
     total = view.refused.bit_count()
@@ -83,7 +83,7 @@ def _resurrected(view: View) -> CheckResult:
     )
 
 
-def _duplicated(view: View) -> CheckResult:
+def _duplicated(view: LedgerIndex) -> CheckResult:
     if not view.answers:
         return unknown("duplicated", NO_READ)
     return judged(
@@ -98,7 +98,7 @@ def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:
     return sorted({key for keys in groups for key in keys})
 
 
-def _vanished(view: View) -> CheckResult:
+def _vanished(view: LedgerIndex) -> CheckResult:
     seen = union(each.bits for each in view.reads)
     if not view.finals:
         return unknown("vanished", NO_FINAL)

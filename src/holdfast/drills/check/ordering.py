@@ -8,13 +8,13 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
 
-from holdfast.drills.check.view import Seen, View, places
-from holdfast.drills.check.words import at, few, judged, unknown
+from holdfast.drills.check.ledger_index import LedgerIndex, Seen, places
+from holdfast.drills.check.messages import at, few, judged, unknown
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult
 
 
-def stale(view: View) -> CheckResult:
+def stale(view: LedgerIndex) -> CheckResult:
     """Rule 6: a read contains what was known when it began, or when the latest write that it saw began.
 
     At replicas only what was known longer ago than the declared bound; without a bound they are not judged.
@@ -32,7 +32,7 @@ def stale(view: View) -> CheckResult:
     )
 
 
-def _kinds(view: View) -> str:
+def _kinds(view: LedgerIndex) -> str:
     primary = f"{len(view.primary)} reads at the primary endpoint"
     if not view.replicas:
         return primary
@@ -41,7 +41,7 @@ def _kinds(view: View) -> str:
     return f"{primary} and {len(view.replicas)} at replicas (at most {view.replica_bound_s:g} s behind)"
 
 
-def _lacking(view: View, reads: Sequence[Seen], bound_s: float) -> Iterator[str]:
+def _lacking(view: LedgerIndex, reads: Sequence[Seen], bound_s: float) -> Iterator[str]:
     """Say which reads lack what; the keys a read must contain grow with the moment it stands for."""
     order = sorted(range(len(view.writes)), key=view.known_s.__getitem__)
     required = taken = 0
@@ -53,7 +53,7 @@ def _lacking(view: View, reads: Sequence[Seen], bound_s: float) -> Iterator[str]
             yield f"{said(seen)} lacks {few(view.names(required & ~seen.bits))}"
 
 
-def _moment_s(view: View, seen: Seen) -> float:
+def _moment_s(view: LedgerIndex, seen: Seen) -> float:
     """Return the earliest moment a read can stand for: its start, or the latest start of a write that it saw."""
     latest = view.writes[seen.bits.bit_length() - 1].started_s if seen.bits else seen.read.started_s
     return max(latest, seen.read.started_s)
@@ -65,7 +65,7 @@ def said(seen: Seen) -> str:
     return f"{seen.read.endpoint} read{where} by {seen.read.session} at {at(seen.read.started_s)}"
 
 
-def fork(view: View) -> CheckResult:
+def fork(view: LedgerIndex) -> CheckResult:
     """Rule 7: of two primary reads one contains the other.
 
     Not asked of replicas: two healthy replicas may show two concurrent commits in two orders.
@@ -81,14 +81,14 @@ def fork(view: View) -> CheckResult:
     )
 
 
-def _split(view: View, small: Seen, large: Seen) -> str:
+def _split(view: LedgerIndex, small: Seen, large: Seen) -> str:
     return (
         f"{said(small)} saw {few(view.names(small.bits & ~large.bits))}, "
         f"{said(large)} saw {few(view.names(large.bits & ~small.bits))} instead"
     )
 
 
-def future(view: View) -> CheckResult:
+def future(view: LedgerIndex) -> CheckResult:
     """Rule 7, second half: nobody sees a write that had not begun. Whoever does has a wrong clock: ours."""
     if not view.reads:
         return unknown("future", "No read before the end.")
@@ -109,7 +109,7 @@ def _from(bits: int, place: int) -> int:
     return bits >> place << place
 
 
-def dual_primary(view: View) -> CheckResult:
+def dual_primary(view: LedgerIndex) -> CheckResult:
     """Rule 8: once a newer timeline has acknowledged, no older one acknowledges a request that began later."""
     acknowledged = [each for each in view.writes if each.outcome is Outcome.OK and each.timeline is not None]
     if not acknowledged:
@@ -130,7 +130,7 @@ def _in_turn(timelines: Sequence[int]) -> str:
     return f"timelines {', '.join(map(str, timelines))}, one after the other"
 
 
-def _second_writers(view: View) -> Iterator[str]:
+def _second_writers(view: LedgerIndex) -> Iterator[str]:
     """Walk through the writes by their start, with the newest timeline that had acknowledged by then."""
     acknowledged = [
         (each, each.timeline) for each in view.writes if each.outcome is Outcome.OK and each.timeline is not None
@@ -148,7 +148,7 @@ def _second_writers(view: View) -> Iterator[str]:
             )
 
 
-def session(view: View) -> CheckResult:
+def session(view: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes, and all that it saw before."""
     reads = _by_session(view.primary)
     owed = _owed(view)
@@ -173,7 +173,7 @@ def _by_session(reads: Iterable[Seen]) -> dict[str, list[Seen]]:
     return {name: list(group) for name, group in groupby(ordered, key=lambda each: each.read.session)}
 
 
-def _owed(view: View) -> dict[str, Owed]:
+def _owed(view: LedgerIndex) -> dict[str, Owed]:
     """Return for each session, from when on which keys were owed to it, sorted by time."""
     found: dict[str, list[tuple[float, int, int]]] = {}
     for place in places(view.acked):
@@ -188,7 +188,7 @@ def _has_history(debts: Owed, seen: Seen) -> bool:
     return bool(debts) and debts[0][0] < seen.read.started_s
 
 
-def _behind(view: View, reads: Iterable[Seen], debts: Owed) -> Iterator[str]:
+def _behind(view: LedgerIndex, reads: Iterable[Seen], debts: Owed) -> Iterator[str]:
     owed = taken = 0
     for seen in reads:
         while taken < len(debts) and debts[taken][0] < seen.read.started_s:

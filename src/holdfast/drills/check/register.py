@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import TypeVar
 
-from holdfast.drills.check.search import Value, explain, version_of
+from holdfast.drills.check.linearizability import Value, explain, version_of
+from holdfast.drills.check.messages import at, few, judged, unknown
 from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
-from holdfast.drills.check.words import at, few, judged, unknown
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult
 

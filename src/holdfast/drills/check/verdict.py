@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from holdfast.drills.check.words import few
+from holdfast.drills.check.messages import few
 from holdfast.drills.record import CheckResult, Verdict
 
 

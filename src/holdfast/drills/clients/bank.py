@@ -87,7 +87,7 @@ class Bank(SqlLoad):
         source, target = self._dice.sample(range(ACCOUNTS), 2)
         changes = transfer(source, target, self._dice.randint(1, MOST))
         started_s = self._clock()
-        done = await self._pool.use(slot, partial(_transfer, changes=changes, timeout_s=self._pace.patience_s))
+        done = await self._pool.use(slot, partial(_transfer, changes=changes, timeout_s=self._pace.give_up_s))
         self._transfers_ok += bool(done.value)
         self.ended(Kind.WRITE, TRANSFER, intended_s, started_s, done)
 

@@ -27,10 +27,10 @@ class LoadError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class CustomerPace:
-    """How many customers come to the front door in a second, and how patient they are.
+    """How many customers come to the edge in a second, and how patient they are.
 
     ``write_timeout_s`` is above the eight seconds for which the shop itself tries to place an order. A customer
-    repeats an order that is in doubt, under its key, until ``patience_s`` after its first request: first after
+    repeats an order that is in doubt, under its key, until ``give_up_s`` after its first request: first after
     ``pause_s``, then after pauses that double up to ``pause_max_s``, and when it is his turn.
     """
 
@@ -38,7 +38,7 @@ class CustomerPace:
     writes_per_s: float = 10.0
     read_timeout_s: float = 2.5
     write_timeout_s: float = 10.0
-    patience_s: float = 30.0
+    give_up_s: float = 30.0
     pause_s: float = 0.5
     pause_max_s: float = 8.0
 
@@ -48,7 +48,7 @@ class LoadPace:
     """How many requests begin in a second, and how patient clients are. Zero leaves a kind of request out.
 
     ``sessions_each``: ledger sessions opened on every host before anything else (the other loads on SQL have one);
-    ``sessions_max``: how many a load may have on a host when earlier ones are still busy. ``patience_s``: how long
+    ``sessions_max``: how many a load may have on a host when earlier ones are still busy. ``give_up_s``: how long
     a statement may take before its client gives up and calls it indeterminate. ``grace_s``: how long those inside
     may take when the load stops.
     """
@@ -66,7 +66,7 @@ class LoadPace:
     sessions_each: int = 2
     sessions_max: int = 8
     connect_timeout_s: float = 3.0
-    patience_s: float = 30.0
+    give_up_s: float = 30.0
     grace_s: float = 10.0
 
 

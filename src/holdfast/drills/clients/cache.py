@@ -69,7 +69,7 @@ class CacheLoad(SessionLoad[CacheSession]):
         slot.asked += 1
         session, started_s = slot.session, self._clock()
         key = f"{self._prefix}{session}:{slot.asked}"
-        done = await self._pool.use(slot, partial(_put, key=key, timeout_s=self._pace.patience_s))
+        done = await self._pool.use(slot, partial(_put, key=key, timeout_s=self._pace.give_up_s))
         self.ended(Kind.WRITE, WRITE, intended_s, started_s, done, key, session=session)
 
     async def read_back(self) -> None:

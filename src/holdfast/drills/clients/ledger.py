@@ -82,7 +82,7 @@ class Ledger(SqlLoad):
             _insert,
             statement=self._connector.dialect.insert,
             key=(self._run, session, sequence),
-            timeout_s=self._pace.patience_s,
+            timeout_s=self._pace.give_up_s,
         )
         done = await self._pool.use(slot, insert)
         key = f"{self._run}/{session}/{sequence}"

@@ -12,14 +12,14 @@ from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.cache import CacheConnector, CacheLoad
+from holdfast.drills.clients.customers import Front
 from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoints, sql_endpoints
-from holdfast.drills.clients.front import Front
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, set_up, tear_down
 from holdfast.drills.history import History, of_application
-from holdfast.drills.numbers import path_numbers
 from holdfast.drills.record import PathNumbers
+from holdfast.drills.statistics import path_numbers
 from holdfast.runner.fleet import Connect
 from holdfast.wire.http import Doors
 

@@ -90,7 +90,7 @@ class Registers(SqlLoad):
         slot.asked += 1
         session, started_s = slot.session, self._clock()
         value = f"{session}:{slot.asked}"
-        statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.patience_s
+        statement, timeout_s = self._connector.dialect.compare_and_set, self._pace.give_up_s
         work = partial(_set, statement=statement, key=key, value=value, expected=expected, timeout_s=timeout_s)
         done = settled(await self._pool.use(slot, work))
         ended_s = self.ended(Kind.WRITE, SET, started_s, started_s, done, key)

@@ -106,13 +106,13 @@ def _json(answer: Answer) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-async def all_orders(door: Door, patience_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
+async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
     """Return key and number of every order after number ``begin``, page by page. Raises LoadError.
 
     To be called when all writers have stopped: orders may commit in another order than their numbers.
     """
     found: list[tuple[str, int]] = []
-    deadline_s = time.monotonic() + patience_s
+    deadline_s = time.monotonic() + timeout_s
     while True:
         after = found[-1][1] if found else begin
         page, reason = await orders_page(door, after)
@@ -120,7 +120,7 @@ async def all_orders(door: Door, patience_s: float = 60.0, pause_s: float = 0.5,
             return tuple(found)
         if page is None:
             if time.monotonic() > deadline_s:
-                raise LoadError(f"orders after {after} could not be read within {patience_s:g} s: {reason}")
+                raise LoadError(f"orders after {after} could not be read within {timeout_s:g} s: {reason}")
             await asyncio.sleep(pause_s)
             continue
         if any(later <= earlier for earlier, later in pairwise([after, *(number for _, number in page)])):

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
-from holdfast.model.watch import Output
+from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError
 from holdfast.wire.base import Wire, WireError

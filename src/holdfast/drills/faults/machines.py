@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from holdfast.components.injections import drop_packets, packets_dropped, run_beside
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
-from holdfast.model.watch import Output
 
 _SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
 _UNNOTICED = "clients notice nothing but slowness, and no role changes"

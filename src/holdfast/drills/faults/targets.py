@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
-from holdfast.design.judge import Status
 from holdfast.model.contract import Leading
 from holdfast.model.errors import Exit, KnownError
 from holdfast.model.member import Member

@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from holdfast.design.judge import UNREACHABLE, Status
+from holdfast.design.cluster_status import UNREACHABLE, Status
 from holdfast.drills.record import Moment
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 
 # "4 MiB behind" and "5 MiB behind" are one alarm.
 _NUMBER = re.compile(r"\d+(\.\d+)?")

@@ -8,8 +8,8 @@ from math import inf
 from types import TracebackType
 from typing import Any, Self
 
+from holdfast.design.cluster_status import Status, judge
 from holdfast.design.design import Design
-from holdfast.design.judge import Status, judge
 from holdfast.drills.monitoring import journals
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of, unreachable
 from holdfast.drills.monitoring.host_monitor import SILENT_S, Connect, HostMonitor, Log
@@ -20,7 +20,7 @@ from holdfast.drills.record import Moment
 from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR, Milestone
 from holdfast.model.member import Member
-from holdfast.model.watch import Reading, State, Watch
+from holdfast.model.probes import Reading, State, Watch
 from holdfast.runner.fleet import probes_to_run, readings_of
 from holdfast.wire.base import WireError
 

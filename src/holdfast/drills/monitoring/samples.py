@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from holdfast.drills.monitoring.clocks import Clock
 from holdfast.drills.monitoring.host_monitor import Log
 from holdfast.drills.monitoring.invariants import Sample
-from holdfast.model.watch import Watch
+from holdfast.model.probes import Watch
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from holdfast.drills.record import Verdict
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.report import figures
 from holdfast.views.report.markdown import plain, table
-from holdfast.views.words import capital, counted, joined
+from holdfast.views.text import capital, counted, joined
 
 NEVER = "Never tried"
 RESULTS = {Verdict.KEPT: "passed", Verdict.UNKNOWN: "inconclusive", Verdict.BROKEN: "FAILED"}

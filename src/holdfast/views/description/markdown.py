@@ -18,7 +18,7 @@ from holdfast.views.description.summary import summary
 from holdfast.views.description.upkeep import calendar, symptoms
 from holdfast.views.picture import rows, system_components
 from holdfast.views.report.markdown import bullets, folded, plain, prose, table
-from holdfast.views.words import capital, joined, listed, unique
+from holdfast.views.text import capital, joined, listed, unique
 
 
 def description(subject: Subject, day: str, picture: str = "") -> str:
@@ -96,7 +96,7 @@ def _security(subject: Subject) -> Iterator[str]:
     kinds = {"database": "databases", "backup": "backups", "logs": "logs"}
     if encrypted := [name for kind, name in kinds.items() if spec.of_kind(kind)]:
         yield f"Traffic for {joined(encrypted)} is encrypted."
-    yield "Traffic from the front door to the application is not encrypted, so the servers' network must be private."
+    yield "Traffic from the edge to the application is not encrypted, so the servers' network must be private."
     yield from map(plain, subject.notes(Topic.SECURITY))
     yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
     who = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""

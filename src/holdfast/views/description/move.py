@@ -9,7 +9,7 @@ from holdfast.model.sql import SqlTerms
 from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, outage_s
 from holdfast.views.backups import size_words
 from holdfast.views.report.markdown import bullets
-from holdfast.views.words import joined
+from holdfast.views.text import joined
 
 DATABASE, UPLOADS = "the database", "the uploads"
 NO_MORE = "Do not import again: that would erase the new data."

@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from holdfast.model.watch import State
+from holdfast.model.probes import State
 from holdfast.views.description.subject import Subject
 from holdfast.views.layout import Box
 from holdfast.views.palette import LIGHT
-from holdfast.views.words import counted
+from holdfast.views.text import counted
 from holdfast.views.xmltext import path, rect, short, tag, text, tip
 
 WIDTH, HEIGHT = 860, 250
@@ -59,7 +59,7 @@ def overview_svg(subject: Subject) -> str:
 
 
 def _inside(subject: Subject) -> Iterator[list[Card]]:
-    for kind, name, task in (("edge", "Front door", "spreads requests"), ("app", "Application", "answers them")):
+    for kind, name, task in (("edge", "Edge", "spreads requests"), ("app", "Application", "answers them")):
         hosts = subject.spec.hosts_of(kind)
         yield [Card(name, task, f"on {counted(len(hosts), 'server')}")] if hosts else []
     stores, saved = [], "with backups" if subject.backup else "no backups"

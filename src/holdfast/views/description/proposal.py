@@ -6,7 +6,7 @@ from math import isinf, log
 from holdfast.design.planning.proposal import Alternative, Kind, Proposal
 from holdfast.design.planning.units import amount, rounded
 from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.words import capital, counted
+from holdfast.views.text import capital, counted
 
 # Order larger servers at this share of the capacity: that leaves time to get them.
 GROW_AT = 0.8

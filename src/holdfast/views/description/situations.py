@@ -11,7 +11,7 @@ from holdfast.model.outage import LASTING, Impact
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import READS, alike, noticed_words, outage_words, worse
 from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.words import capital, joined, unique
+from holdfast.views.text import capital, joined, unique
 
 AUTOMATIC = "Automatic"
 

@@ -14,7 +14,7 @@ from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
 from holdfast.model.storage import BackupOptions, Repository, backup_options, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import Past
-from holdfast.views.words import unique
+from holdfast.views.text import unique
 
 
 @dataclass(frozen=True, slots=True)

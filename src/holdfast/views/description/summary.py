@@ -19,7 +19,7 @@ from holdfast.views.description.situations import lost_words, situations, upload
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import noticed_words
 from holdfast.views.report.markdown import bullets, plain, prose, table
-from holdfast.views.words import capital, counted, joined
+from holdfast.views.text import capital, counted, joined
 
 Goal = tuple[str, str, str, bool]
 MET, MISSED = "yes", "NO"

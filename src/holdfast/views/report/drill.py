@@ -19,7 +19,7 @@ from holdfast.views.report.elements import (
     whole,
 )
 from holdfast.views.report.figures import at, day, duration, healed, loss, number, old_side, phases, when, whom
-from holdfast.views.words import counted
+from holdfast.views.text import counted
 
 # A table that says what a picture says: for readers of screens, and left out on paper.
 _TWIN = "more twin"

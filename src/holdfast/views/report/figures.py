@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from holdfast.drills.history import without_application
-from holdfast.drills.numbers import rounded_up, seconds
 from holdfast.drills.record import (
     DrillRecord,
     InjectedFault,
@@ -18,7 +17,8 @@ from holdfast.drills.record import (
     Unsupported,
     Verdict,
 )
-from holdfast.views.words import counted, listed, unique
+from holdfast.drills.statistics import rounded_up, seconds
+from holdfast.views.text import counted, listed, unique
 
 _WORST_FIRST = (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT)
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}

@@ -41,7 +41,7 @@ from holdfast.views.report.figures import (
     writes,
 )
 from holdfast.views.report.latency import MOST_POINTS
-from holdfast.views.words import capital, counted, unique
+from holdfast.views.text import capital, counted, unique
 from holdfast.views.xmltext import xml
 
 # What all plots of a page may draw together: a page of a megabyte still opens on a phone.

@@ -26,7 +26,7 @@ from holdfast.views.report.figures import (
     whom,
     worst_promises,
 )
-from holdfast.views.words import capital, clean, counted
+from holdfast.views.text import capital, clean, counted
 
 # What would be a link, an emphasis, a tag, a cell's end or an entity. Underscores stay: names have them.
 WIDTH = 120

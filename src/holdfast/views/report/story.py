@@ -6,8 +6,8 @@ from typing import Any
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.drill import PAUSE_MAX_S, DrillError, DrillRun
 from holdfast.drills.history import History, Kind, of_kind
-from holdfast.drills.numbers import longest_gap, path_numbers, seconds, steady, successes
 from holdfast.drills.record import CheckResult, PathNumbers, Verdict
+from holdfast.drills.statistics import longest_gap, path_numbers, seconds, steady, successes
 
 # Orders are back when they have come without a pause for so long, before the machine itself is back.
 STEADY_S = 3.0

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from holdfast.drills.record import Verdict
-from holdfast.model.watch import State
+from holdfast.model.probes import State
 from holdfast.views.palette import DARK, LIGHT, Shade
 
 STATES: Mapping[Verdict, State] = {

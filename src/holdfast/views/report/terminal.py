@@ -7,7 +7,6 @@ from rich.text import Text
 
 from holdfast.drills.check.cache import RULE as CACHE_LOST
 from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Promise, Proof, Verdict
-from holdfast.views.looks import Look
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.report.figures import (
     claim,
@@ -24,7 +23,8 @@ from holdfast.views.report.figures import (
     whom,
     worst,
 )
-from holdfast.views.words import clean, counted
+from holdfast.views.symbols import Look
+from holdfast.views.text import clean, counted
 from holdfast.views.xmltext import short
 
 VERDICTS: Mapping[Verdict, Look] = {

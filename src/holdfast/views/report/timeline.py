@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-from holdfast.drills.numbers import Gap
 from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathNumbers
+from holdfast.drills.statistics import Gap
 from holdfast.views.layout import Box
 from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
 from holdfast.views.report.figures import at, duration, happened, moments
-from holdfast.views.words import listed
+from holdfast.views.text import listed
 from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 
 _LANE, _ROW = 30.0, 19.0

@@ -45,7 +45,7 @@ class Streak:
 
 
 def front_answers(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
-    """Return whether the front door of this host answers a real request: one that hangs has an open port, too.
+    """Return whether the edge of this host answers a real request: one that hangs has an open port, too.
 
     Without TLS, as the same workers answer both ports, and it takes a third of the processor time. The port is the
     one on this host whoever holds the floating address.
@@ -151,12 +151,12 @@ def alone(work: Callable[[], None]) -> None:
 
 
 def main(settings: dict[str, Any]) -> None:
-    """Check the front door, ask the other edge hosts, and note who holds, for ever."""
+    """Check the edge, ask the other edge hosts, and note who holds, for ever."""
     folder, port = Path(settings["folder"]), settings["port"]
     front = verdicts(
         folder / "front",
-        "the front door of this host answers again",
-        f"the front door of this host does not answer: {FRONT_FALL} requests in a row",
+        "the edge of this host answers again",
+        f"the edge of this host does not answer: {FRONT_FALL} requests in a row",
     )
     alone(
         lambda: keep(

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from holdfast.model.probes import State
 from holdfast.model.updates import Turn
-from holdfast.model.watch import State
 
 
 @dataclass(frozen=True, slots=True)

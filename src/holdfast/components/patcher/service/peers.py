@@ -13,8 +13,8 @@ from typing import Any
 from holdfast.host.dcs import DcsError
 from holdfast.host.peers import credentials
 from holdfast.host.probing import readings
+from holdfast.model.probes import Reading, State
 from holdfast.model.updates import Phase, Turn
-from holdfast.model.watch import Reading, State
 
 from . import lock
 from .gate import Seen, View

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.probing import readings
-from holdfast.model.watch import SEVERITY, Reading, State
+from holdfast.model.probes import SEVERITY, Reading, State
 
 UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")

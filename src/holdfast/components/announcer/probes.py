@@ -1,0 +1,16 @@
+"""Whether customers were led here, and whether they could be."""
+
+from holdfast.components.announcer.build import ANNOUNCE, DRY_RUN, STATE
+from holdfast.components.announcer.readings import read_hook
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+
+_ASK = (
+    f"echo triggers=$(systemctl is-active {ANNOUNCE}.path {ANNOUNCE}.timer {DRY_RUN}.timer); "
+    f'for verb in announce dry-run; do [ ! -f {STATE}/$verb ] || printf "%s=%s\\n" $verb "$(cat {STATE}/$verb)"; done'
+)
+
+
+def probes(_context: Context) -> tuple[Probe, ...]:
+    """Read how the last announcement and the last dry run ended."""
+    return (Probe("hook", ("sh", "-c", _ASK), read_hook, units=(f"{ANNOUNCE}.service", f"{DRY_RUN}.service")),)

@@ -1,0 +1,11 @@
+"""Health of the operating system: units, disk space, clock."""
+
+from holdfast.components.base.build import PROBE
+from holdfast.components.base.readings import read_host
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+
+
+def probes(_context: Context) -> tuple[Probe, ...]:
+    """One look at the whole host."""
+    return (Probe("host", (PROBE,), read_host, units=("chrony.service",)),)

@@ -1,0 +1,14 @@
+"""Whether the tables are in the kernel."""
+
+from holdfast.components.firewall.build import NFT, OUTGOING_TABLE, UNIT
+from holdfast.components.firewall.readings import read_outgoing, read_table
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Ask the kernel, not the unit: somebody else may have flushed all tables."""
+    ask = (NFT, "list", "chain", "inet")
+    table = Probe("table", (*ask, "holdfast", "input"), read_table, units=(UNIT,))
+    outgoing = Probe("outgoing", (*ask, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
+    return (table, outgoing) if context.outgoing.reaches else (table,)

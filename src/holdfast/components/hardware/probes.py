@@ -1,0 +1,12 @@
+"""The last report of the timer. The probe itself asks no device: a dying disk can take minutes to answer."""
+
+from holdfast.components.hardware.build import REPORT, TIMER
+from holdfast.components.hardware.readings import read_report
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+
+
+def probes(_context: Context) -> tuple[Probe, ...]:
+    """Print the kind of virtualization; where there is none, also the time and the report."""
+    script = 'systemd-detect-virt || { date +%s; cat "$0"; }'
+    return (Probe("report", ("sh", "-c", script, REPORT), read_report, units=(TIMER,)),)

@@ -1,0 +1,20 @@
+"""Who holds the floating address."""
+
+from collections.abc import Mapping
+
+from holdfast.components.keepalived.build import PROBE, UNIT, WATCH_UNIT
+from holdfast.components.keepalived.readings import HOLDER, read_vrrp
+from holdfast.model.component import Context
+from holdfast.model.member import Member
+from holdfast.model.probes import Probe, Reading
+
+
+def probes(_context: Context) -> tuple[Probe, ...]:
+    """Whether keepalived runs, and whether the address is on an interface of this host."""
+    return (Probe("vrrp", (PROBE,), read_vrrp, units=(UNIT, WATCH_UNIT)),)
+
+
+def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
+    """Two holders answer for one address: clients reach one or the other by chance."""
+    holders = [member.host for member, reading in sorted(readings.items()) if reading.role == HOLDER]
+    return (f"the floating address is held by {' and '.join(holders)} at once",) if len(holders) > 1 else ()

@@ -1,0 +1,36 @@
+"""Whether a host tells its figures, and its servers are ready."""
+
+from holdfast.components.prometheus.build import (
+    ALERTS,
+    ALERTS_PORT,
+    EXPORTER,
+    EXPORTER_PORT,
+    FIGURES,
+    SERVER,
+    SERVER_PORT,
+    TLS,
+)
+from holdfast.components.prometheus.readings import read_code, read_refusal
+from holdfast.components.prometheus.spec import servers
+from holdfast.model.component import Context
+from holdfast.model.damaged_data import aside
+from holdfast.model.probes import REQUEST_S, Probe
+
+CURL = ("curl", "--silent", "--show-error")
+ASK = (*CURL, "--cacert", f"{TLS}/ca.crt", "--cert", f"{TLS}/client.crt", "--key", f"{TLS}/client.key")
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Ask each for a page that costs nothing."""
+    host = f"https://{context.host.address}"
+    if context.host.name not in servers(context.spec, context.layer):
+        # This host has no certificate for metrics: it is told so.
+        argv = (*CURL, "--cacert", "/etc/holdfast/ca.crt", f"{host}:{EXPORTER_PORT}/")
+        return (Probe("refusal", argv, read_refusal, (EXPORTER,), REQUEST_S),)
+    code = ("--output", "/dev/null", "--write-out", "%{http_code}")
+    return (
+        Probe("exporter", (*ASK, *code, f"{host}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
+        Probe("server", (*ASK, *code, f"{host}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
+        Probe("alerts", (*ASK, *code, f"{host}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
+        aside(FIGURES, SERVER),
+    )

@@ -1,0 +1,25 @@
+"""Whether files are saved, and what came of reading what is kept here."""
+
+from functools import partial
+
+from holdfast.components.restic.build import STATE_UNIT, UPKEEP
+from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.spec import owners, storages
+from holdfast.components.restic.state import STATE
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+
+SCRIPT = """cd /var/lib/restic || exit 1
+printf '{"now": %s, "note": ' "$(date +%s)"; cat note.json 2>/dev/null | grep . || echo '{}'
+printf ', "damaged": %s' "$(find damaged -type f 2>/dev/null | wc -l)"
+printf ', "checks": '; cat checks.json 2>/dev/null | grep . || echo '{}'
+printf ', "changed": %s' "$(test -e "$0/current" && stat -c %Y "$0" || echo 0)"
+printf ', "sent": '; cat state.json 2>/dev/null | grep . || echo '{}'
+echo '}'"""
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Read what was written down about the last backup, and about the copies of the cluster's state."""
+    places = storages(context)
+    read = partial(read_files, saves=bool(owners(context.spec, context.host.name)), storages=places)
+    return (Probe("files", ("sh", "-c", SCRIPT, STATE), read, units=(UPKEEP, *((STATE_UNIT,) if places else ()))),)

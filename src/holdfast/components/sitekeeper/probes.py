@@ -1,0 +1,20 @@
+"""Which site is in charge as one host sees it, and how far the other one is behind."""
+
+from functools import partial
+
+from holdfast.components.sitekeeper.build import UNIT, followers
+from holdfast.components.sitekeeper.readings import read_site
+from holdfast.model.component import Context
+from holdfast.model.probes import Probe
+from holdfast.model.site_state import VIEW
+
+
+def probes(context: Context) -> tuple[Probe, ...]:
+    """Read the host's clock and its view."""
+    spec = context.spec
+    assert spec.other
+    files = [layer.name for layer in spec.of_kind("files")]
+    read = partial(read_site, files=files, site=context.host.site, near=followers(spec), far=followers(spec.other))
+    # The folder is the service's: root follows no link there.
+    script = f"date +%s.%N && dd if={VIEW} iflag=nofollow status=none"
+    return (Probe("site", ("sh", "-c", script), read, units=(UNIT,)),)

@@ -1,0 +1,98 @@
+"""Whether the layers of a good file fit together: a layer that another one needs, and ports that two want."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from holdfast.design import bind
+from holdfast.design.bind import Declarations, Instances
+from holdfast.design.validation_messages import Fault, where
+from holdfast.design.yamltext import Path
+from holdfast.model.contract import Component
+from holdfast.model.member import Member
+from holdfast.model.spec import Finding, Layer, Spec
+
+
+def misfits(spec: Spec, components: Mapping[str, Component]) -> Iterator[Fault]:
+    """Yield a fault for every layer too many, service that a layer needs and nobody offers, and port taken twice."""
+    yield from _too_many(spec, components)
+    instances = bind.place(spec, components)
+    declarations = bind.declare(spec, instances)
+    yield from _lacking(spec, instances, declarations, components)
+    yield from _crowded(spec, instances, declarations)
+
+
+def closed(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
+    """Return a finding when the firewall will let nobody from outside in, but for SSH."""
+    if any(offer.public for each in bind.declare(spec, instances).values() for offer in each.offers):
+        return ()
+    served = ", ".join(sorted(spec.layers))
+    what = "the firewall lets only hosts of the cluster in: clients elsewhere reach nothing but SSH"
+    return (Finding(what, served, "run the clients on hosts of the cluster (layers app and edge)", severity="info"),)
+
+
+def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Fault]:
+    first: dict[str, Layer] = {}
+    for layer in spec.layers.values():
+        other = first.setdefault(layer.engine, layer)
+        if layer != other and not components[layer.engine].several:
+            message = (
+                f"layer {layer.name} is a second {layer.kind} with engine {layer.engine}, beside {other.name}; "
+                "a file can have one"
+            )
+            yield Fault(("layers", layer.name), message, "remove one of them", on_key=True)
+
+
+def _lacking(
+    spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
+) -> Iterator[Fault]:
+    offered = {offer.kind for each in declarations.values() for offer in each.offers}
+    reported: set[tuple[str, str]] = set()
+    for member, declaration in declarations.items():
+        layer = instances[member.component].layer.name
+        for need in declaration.needs:
+            if need.optional or need.kind in offered or layer not in spec.layers or (layer, need.kind) in reported:
+                continue
+            reported.add((layer, need.kind))
+            homes = sorted(_homes(spec, need.kind, components))
+            hint = f"add {' or '.join(homes)} under layers" if homes else f"nothing here offers {need.kind}"
+            yield Fault(("layers", layer), f"layer {layer} needs layer {' or '.join(homes) or need.kind}", hint)
+
+
+def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
+    """Yield the kinds of missing layers that would offer a service."""
+    hosts = (spec.hosts[0].name,)
+    for component in components.values():
+        kind = component.kind
+        if kind and not spec.of_kind(kind):
+            layer = Layer(kind, kind, component.name, hosts, component.options.model_construct())
+            wider = replace(spec, layers={**spec.layers, kind: layer})
+            made = (component.declare(wider, layer, spec.host(name)) for name in component.place(wider, layer))
+            if any(offer.kind == service for declaration in made for offer in declaration.offers):
+                yield kind
+
+
+def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Fault]:
+    """Yield a fault at every port of the file's own choice that somebody else on the same host listens on."""
+    owners: dict[tuple[str, int], Member] = {}
+    reported: set[Path] = set()
+    for member, declaration in declarations.items():
+        for port in sorted(declaration.listens):
+            other = owners.setdefault((member.host, port), member)
+            for path, taken_by in _clashes(spec, instances, port, member, other):
+                if path not in reported:
+                    reported.add(path)
+                    yield Fault(path, f"port {port} is taken by {taken_by.name}", f"set {where(path)} to another one")
+
+
+def _clashes(
+    spec: Spec, instances: Instances, port: int, member: Member, other: Member
+) -> Iterator[tuple[Path, Member]]:
+    """Yield the option that gives a port which somebody else has, and who that is."""
+    if port == spec.ssh.port:
+        yield ("ssh", "port"), member
+    if member != other:
+        for chooser, owner in ((member, other), (other, member)):
+            layer = instances[chooser.component].layer
+            if "port" in type(layer.options).model_fields:
+                yield ("layers", layer.name, "port"), owner
+                return

@@ -1,0 +1,33 @@
+"""What every act on a cluster needs at hand: the design, the wires, the values, and somebody to tell."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from holdfast.design.design import Design
+from holdfast.model.event import Event
+from holdfast.runner.fleet import Fleet
+
+
+@dataclass(frozen=True, slots=True)
+class RunContext:
+    """A cluster being worked on.
+
+    ``packed``: the file with a content of releases. ``gate_timeout_s``: how long a changed member may take to
+    become healthy. ``hidden``: what must never be told, with its name. ``successors``: by component, the hosts that
+    may get its lead, the best first; by default the engine chooses.
+    """
+
+    design: Design
+    fleet: Fleet
+    values: Mapping[str, str]
+    vault: str
+    packed: Callable[[str], Path]
+    tell: Callable[[Event], None]
+    gate_timeout_s: float = 180.0
+    hidden: Mapping[str, str] = field(default_factory=dict)
+    successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def say(self, text: str, **facts: str | float) -> None:
+        """Tell one event in words."""
+        self.tell(Event(text, facts))

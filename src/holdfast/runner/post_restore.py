@@ -1,0 +1,52 @@
+"""After data went back in time: the applications that they belong to fit them again."""
+
+import asyncio
+import time
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import datetime
+
+from holdfast.design.design import Design
+from holdfast.runner.context import RunContext
+from holdfast.runner.converge import bring
+from holdfast.runner.errors import RunError
+from holdfast.runner.fleet import Fleet
+from holdfast.runner.operation import Fit
+from holdfast.wire.base import WireError
+
+# The ways to a database find its new leader within seconds.
+ANSWER_S, AGAIN_S = 60.0, 1.0
+
+
+async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
+    """Return for which releases the data of an application were made ready, and when; None when nobody can tell."""
+    ask = design.components[component].releases.prepared
+    for member in design.of(component):
+        question = ask(design.contexts[member]) if ask else None
+        if question and member.host in fleet.wires:
+            try:
+                found = question.read(await fleet.wires[member.host].run(question.argv, timeout_s=20))
+            except WireError:
+                continue
+            if found is not None:
+                return found
+    return None
+
+
+async def fit(ctx: RunContext, step: Fit) -> None:
+    """Let an application fit its data. Raises RunError."""
+    until = time.monotonic() + ANSWER_S
+    while (known := await prepared(ctx.design, ctx.fleet, step.component)) is None:
+        if time.monotonic() > until:
+            hint = "holdfast apply prepares them when they answer"
+            raise RunError(f"{step.component}: its data do not tell for which release they were prepared; {hint}")
+        await asyncio.sleep(AGAIN_S)
+    if step.release in known:
+        return
+    last = max(known, key=lambda each: known[each], default="")
+    design = step.back_to(last) if last else None
+    if design:
+        ctx.say(f"{step.component} goes back to release {last[:12]}, which fits its data")
+    else:
+        ctx.say(f"{step.component} prepares its data for release {step.release[:12]} again")
+    await bring(replace(ctx, design=design or ctx.design), step.component)

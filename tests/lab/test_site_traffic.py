@@ -1,0 +1,123 @@
+"""Customers reach the site in charge: through the other site's edge, and by DNS. This computer is the name server."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.nginx.relay import PORT
+from holdfast.lab import partitions
+from holdfast.lab.host import environment, run
+from lab.cluster import LabCluster
+from lab.edges import APP, NAME, machines, seconds_until, visit
+from lab.test_acme import PORTS, TRUSTED, authority, root_of
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
+
+NORTH, SOUTH, HERE = "10.93.0.11", "10.94.0.11", "10.93.0.1"
+SPEC = f"""
+name: follow
+sites: {{north: {{}}, south: {{standby: true}}}}
+hosts: {{a: {NORTH}, z: {{address: {SOUTH}, site: south}}}}
+layers:
+  edge: {{plain_http: serve, announce: {{dns: {HERE}, key: dns.key}}}}
+  app: {APP}
+"""
+NAMED = f"""
+include "dns.key";
+controls {{}};
+options {{ listen-on {{ {HERE}; }}; listen-on-v6 {{ none; }}; recursion no; dnssec-validation no;
+          pid-file none; session-keyfile none; }};
+zone "example.org" {{ type primary; file "zone"; update-policy {{ grant holdfast name {NAME}. A; }}; }};
+"""
+ZONE = f"$TTL 30\n@ SOA ns ops 1 60 60 600 30\n@ NS ns\nns A {HERE}\n"
+
+
+@contextmanager
+def name_server(folder: Path) -> Iterator[None]:
+    (folder / "named.conf").write_text(NAMED)
+    (folder / "zone").write_text(ZONE)
+    with subprocess.Popen(("named", "-f", "-c", "named.conf"), cwd=folder, env=environment()) as server:
+        try:
+            yield
+        finally:
+            server.kill()
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    folder = tmp_path_factory.mktemp("follow")
+    (folder / "dns.key").write_text(run(["tsig-keygen", "holdfast"]))
+    with machines(folder, SPEC) as made, name_server(folder):
+        made.holdfast("apply", "-y", timeout_s=400)
+        made.healthy()
+        yield made
+
+
+def in_dns() -> str:
+    return run(["dig", "+short", f"@{HERE}", NAME]).strip()
+
+
+def test_the_standby_passes_a_request_on_as_it_came(sites: LabCluster) -> None:
+    lies = ("-H", "X-Real-IP: 192.0.2.1", "-H", "X-Forwarded-For: 192.0.2.1", "-H", "X-Forwarded-Proto: http")
+    for address, visitor in ((NORTH, HERE), (SOUTH, "10.94.0.1")):
+        seen = visit(sites, address, *lies, "--data-binary", "@-", stdin="x" * 3_000_000)
+        wanted = {"server": "a", "size": 3_000_000, "path": "/a%2Fb?c", "host": NAME}
+        assert seen == seen | wanted | {"x-forwarded-for": visitor, "x-forwarded-proto": "https"}
+    plain = run(["curl", "-fsS", "--noproxy", "*", "-H", f"Host: {NAME}", SOUTH])
+    assert json.loads(plain)["x-forwarded-proto"] == "http"
+
+
+def test_only_an_edge_may_pass_requests_on(sites: LabCluster) -> None:
+    ask = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "-H", f"Host: {NAME}", f"https://{NORTH}:{PORT}")
+    shown = (("--cert", f"/var/lib/holdfast/certificates/pki/{purpose}/z.pem") for purpose in ("host", "relay"))
+    assert [sites.inside("z", *ask, *each) for each in ((), *shown)] == ["400", "400", "200"]
+
+
+def test_both_addresses_and_dns_follow_a_switch(sites: LabCluster) -> None:
+    seconds_until(lambda: in_dns() == NORTH)
+    for site, host, address in (("south", "z", SOUTH), ("north", "a", NORTH)):
+        sites.holdfast("site", "switch", site, "-y")
+        seconds_until(lambda: in_dns() == address, 10)  # noqa: B023
+        assert [visit(sites, each).get("server") for each in (NORTH, SOUTH)] == [host, host]
+
+
+def test_a_lost_site_comes_back_and_neither_serves_nor_draws_customers(sites: LabCluster) -> None:
+    sites.lab.power_off("a")
+    sites.holdfast("site", "switch", "south", "--lost", "north", "-y")
+    seconds_until(lambda: in_dns() == SOUTH, 10)
+    assert visit(sites, SOUTH).get("server") == "z"
+    run(partitions.cut(sites.lab.plan, (("a", "z"), ("z", "a"))).inject)
+    sites.lab.power_on("a")
+    seconds_until(lambda: "error: 503" in visit(sites, NORTH)["error"])
+    sites.inside("a", "systemctl", "start", "holdfast-announce")
+    assert in_dns() == SOUTH
+    sites.lab.heal()
+    seconds_until(lambda: visit(sites, NORTH).get("server") == "z")
+
+
+def test_the_dry_run_changes_nothing_and_finds_a_wrong_key(sites: LabCluster) -> None:
+    before = run(["dig", "+short", f"@{HERE}", "example.org", "SOA"])
+    sites.inside("a", "systemctl", "start", "holdfast-announce-dry-run")
+    assert "dry run failed" not in str(sites.healthy())
+    assert run(["dig", "+short", f"@{HERE}", "example.org", "SOA"]) == before
+    sites.inside("a", "tee", "/etc/holdfast/announce.key", stdin=run(["tsig-keygen", "holdfast"]))
+    sites.inside("a", "systemctl", "start", "holdfast-announce-dry-run")
+    assert "dry run failed" in str(sites.status())
+
+
+def test_the_site_that_no_name_leads_to_gets_a_public_certificate(sites: LabCluster, tmp_path: Path) -> None:
+    names = f"{in_dns()} {NAME}\n"
+    with authority(HERE, names, tmp_path) as certificate:
+        root = root_of(HERE, certificate, tmp_path / "root.pem")
+        sites.edit("plain_http: serve", f"acme: ops@example.org, acme_server: 'https://{HERE}:{PORTS[0]}/dir'")
+        sites.holdfast("apply", "-y")
+        for host, address in (("a", NORTH), ("z", SOUTH)):
+            sites.inside(host, "tee", TRUSTED, stdin=certificate.read_text())
+            sites.inside(host, "update-ca-certificates")
+            sites.inside(host, "tee", "-a", "/etc/hosts", stdin=names)
+            sites.inside(host, "systemctl", "start", "edge-acme")
+            assert "server" in visit(sites, address, "--cacert", str(root))

@@ -1,0 +1,134 @@
+"""What a dead process or a power cut leaves behind stops nothing: locks, half-written files, damaged data."""
+
+import hashlib
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.base.service import put_aside
+from holdfast.components.restic.service import mending, notes
+from holdfast.model.probes import Output, read_aside
+from holdfast.runner.onhost import ledger as ledgers
+
+BLOCK, OTHER = "01MAM3AK2ZXZ27M36P49E0TG8P", "01MAM3AKA2TJCNRE4WRCZ97NZN"
+FAILED = "opening storage failed"
+
+
+@pytest.mark.parametrize(
+    ("said", "aside"),
+    [
+        ("open /d/{BLOCK}/chunks: no such file or directory", [BLOCK]),
+        ("/d/metrics2/chunks_head/000001: invalid magic number bcd2c4c6", ["chunks_head"]),
+        # It does not say where: each block is tried.
+        ("read TOC: invalid size", [OTHER]),
+        # It is well when there is room again.
+        ("write /d/wal/00000004: no space left on device", []),
+    ],
+)
+def test_what_an_engine_cannot_open_is_put_aside(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: str, aside: list[str]
+) -> None:
+    """As Prometheus of Debian 13 says it."""
+    folder, test = tmp_path / "metrics2", tmp_path / "test"
+    for name in (BLOCK, OTHER, "chunks_head", "wal"):
+        (folder / name).mkdir(parents=True)
+    test.write_text(f"#!/bin/sh\ncase $1 in *{OTHER}) exit 1 ;; esac\n")
+    test.chmod(0o755)
+    words = ["Starting TSDB ...", f'err="{FAILED}: {said}"'.replace("{BLOCK}", BLOCK)]
+    monkeypatch.setattr(put_aside, "last_words", lambda _unit: words)
+    monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir(exist_ok=True))
+    put_aside.main("x.service", "x", str(folder), FAILED, str(test), "wal", "chunks_head")
+    there = [each.name.partition(".")[0] for each in tmp_path.glob("metrics2.damaged/*")]
+    assert there == aside
+    assert not [name for name in aside if (folder / name).exists()]
+
+
+def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "metrics2/wal").mkdir(parents=True)
+    monkeypatch.setattr(put_aside, "last_words", lambda _unit: [f"{FAILED}: segments are not sequential"])
+    monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir())
+    put_aside.main("x.service", "x", str(tmp_path / "metrics2"), FAILED, "", "wal", "chunks_head")
+    assert not list((tmp_path / "metrics2").iterdir())
+
+
+def test_what_was_put_aside_is_told() -> None:
+    found = read_aside(Output(0, f"{BLOCK}.1798118400\n"), "/var/lib/x.damaged")
+    assert f"damaged data ({BLOCK}.1798118400) was moved to /var/lib/x.damaged" in found.warning
+    assert not read_aside(Output(0, ""), "/var/lib/x.damaged").warning
+
+
+# The repository of files, as the host that keeps it finds it after a power cut.
+
+
+@pytest.fixture
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    root = tmp_path / "repository"
+    for folder in ("keys", "locks", "snapshots", "index", "data/ab"):
+        (root / folder).mkdir(parents=True)
+    (root / "config").write_text("config")
+    written(root / "keys")
+    for name in ("DAMAGED", "OWED", "SPARE"):
+        path = tmp_path / name.lower()
+        monkeypatch.setattr(notes, name, path)
+        monkeypatch.setattr(mending, name, path)
+    return root
+
+
+def written(folder: Path, cut: int | None = None, name: str = "") -> Path:
+    """Write a file as the engine does: called by what is in it."""
+    content = os.urandom(100)
+    file = folder / (name or hashlib.sha256(content).hexdigest())
+    file.write_bytes(content[:cut])
+    return file
+
+
+def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
+    for folder in ("locks", "snapshots", "index", "data/ab"):
+        written(repository / folder)
+    # So many bytes are left of each.
+    broken = {written(repository / folder, left) for folder, left in (("locks", 20), ("index", 50), ("data/ab", 0))}
+    assert set(mending.damaged(repository)) == broken
+
+
+def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:
+    assert mending.keep_spare(repository)
+    (repository / "config").write_text("")
+    for key in (repository / "keys").iterdir():
+        key.unlink()
+    assert mending.keep_spare(repository)
+    assert (repository / "config").read_text() == "config"
+    assert len(list((repository / "keys").iterdir())) == 1
+
+
+def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) -> None:
+    (repository / "config").unlink()
+    assert not mending.keep_spare(repository)
+    assert not (repository / "keys").exists()
+
+
+def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path) -> None:
+    path = tmp_path / "note.json"
+    notes.note(path, newest={"a": 1})
+    notes.note(path, wrong={})
+    assert notes.noted(path) == {"newest": {"a": 1}, "wrong": {}}
+    for rest in ("", '{"newest": {"a"'):
+        path.write_text(rest)
+        assert notes.noted(path) == {}
+
+
+@pytest.mark.parametrize("rest", ["", '{"files": {"/etc/ho'])
+def test_a_damaged_ledger_is_brought_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rest: str) -> None:
+    ledger = tmp_path / "ledger.json"
+    monkeypatch.setattr(ledgers, "LEDGER", ledger)
+    for number in (1, 2, 3):
+        ledgers.write_ledger(ledgers.read_ledger() | {"vault": f"v{number}"})
+    # Not into the file that holds what was there before.
+    with ledger.open("r+") as file:
+        file.truncate(0)
+        file.write(rest)
+    assert ledgers.read_ledger()["vault"] == "v2"
+    assert json.loads(ledger.read_text())["vault"] == "v2"

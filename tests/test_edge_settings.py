@@ -1,0 +1,90 @@
+"""What the edge's settings make of the options; tests/lab/test_edge_traffic.py has strangers at the door itself."""
+
+import re
+from typing import Any
+
+import pytest
+
+from holdfast.components.nginx.build import uploads
+from holdfast.components.nginx.spec import NginxOptions
+from holdfast.design.design import Design, make_design
+from holdfast.design.parse import parse
+from holdfast.model.member import Member
+from holdfast.model.parts import File
+
+SITE = "domains: [shop.example, news.example], "
+
+
+def design(edge: str = "", site: str = "") -> Design:
+    hosts = "hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}\n"
+    layers = f"layers:\n  edge: {{{edge}}}\n  app: {{{site}source: web, command: x}}\n"
+    return make_design(parse(f"name: test\n{hosts}{layers}", "cluster.yaml", lambda *_: "0" * 64))
+
+
+def file(made: Design, path: str) -> str:
+    return next(
+        each.content for each in made.parts[Member("nginx", "a")] if isinstance(each, File) and each.path == path
+    )
+
+
+def conf(edge: str = "", site: str = "") -> str:
+    return file(design(edge, site), "/etc/nginx/nginx.conf")
+
+
+def test_an_application_hears_no_name_but_the_one_by_which_it_was_chosen() -> None:
+    assert "$http_host;" not in conf()
+    assert "$http_upgrade;" not in conf()
+
+
+@pytest.mark.parametrize(
+    ("edge", "site", "refused"),
+    [("", SITE, True), ("", "", False), ("trusted_proxies: [10.5.0.9]", SITE, False)],
+)
+def test_names_that_no_site_has_are_refused_where_there_can_be_any(edge: str, site: str, refused: bool) -> None:
+    text = conf(edge, site)
+    assert ("ssl_reject_handshake on;" in text) == refused
+    assert not site or "server_name _ news.example shop.example;" in text
+
+
+@pytest.mark.parametrize(
+    ("options", "seconds"),
+    [
+        ({}, None),
+        ({"acme": "ops@example.org"}, 365 * 86400),
+        ({"certificate": "x.pem", "key": "x.key"}, 365 * 86400),
+        ({"acme": "ops@example.org", "plain_http": "serve"}, None),
+        ({"acme": "ops@example.org", "hsts_days": 0}, 0),
+        ({"hsts_days": 2}, 2 * 86400),
+    ],
+)
+def test_browsers_are_told_to_come_encrypted_where_they_know_the_certificate(
+    options: dict[str, Any], seconds: int | None
+) -> None:
+    assert NginxOptions(**options).hsts_s == seconds
+
+
+@pytest.mark.parametrize(
+    ("size", "count"), [("64m", 64), ("1m", 2000), ("2g", 8), ("1g", 8), ("0", 8), ("512k", 2000), ("100m", 40)]
+)
+def test_one_client_may_leave_four_gigabytes_here(size: str, count: int) -> None:
+    assert uploads(NginxOptions(max_body_size=size)) == count
+
+
+def test_a_path_is_limited_with_all_below_it() -> None:
+    text = conf("requests_per_minute: {/wp-login.php: 30, /api/: 600}")
+    patterns = [re.compile(each, re.IGNORECASE) for each in re.findall(r'"~\*(\^\S+)" \$client;', text)]
+    asked = ("/api/x", "/API", "/apis", "/wp-login.php", "/wp-loginxphp")
+    assert [[bool(each.search(path)) for path in asked] for each in patterns] == [
+        [True, True, False, False, False],
+        [False, False, False, True, False],
+    ]
+    assert re.findall(r"zone=path_\d:10m rate=(\w+)/m", text) == ["600r", "30r"]
+    assert re.findall(r"limit_req zone=path_\d burst=(\d+) nodelay", text) == ["600", "30"]
+
+
+def test_a_load_balancer_has_no_limit_and_its_visitors_do() -> None:
+    made = design("trusted_proxies: [10.5.0.9, 2001:db8::/32]")
+    assert re.findall(r"ip saddr (\S+) accept", file(made, "/etc/nginx/holdfast/visitors.nft")) == ["10.5.0.9/32"]
+    text = file(made, "/etc/nginx/nginx.conf")
+    own = text[text.index("geo $one_client") : text.index("map $one_client")]
+    assert re.findall(r"(\S+) 0;", own) == ["10.5.0.9/32", "2001:db8::/32"]

@@ -1,0 +1,236 @@
+"""Why something is not well now: from what servers tell about it to the sentence that a person reads."""
+
+import os
+import socket
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import house
+from holdfast.design.design import make_design
+from holdfast.design.load import load
+from holdfast.model.member import Member
+from holdfast.model.parts import Directory, File, Package, User, key_of
+from holdfast.model.probes import Reading, State
+from holdfast.runner.log_excerpts import Word, last_words, was_stopped
+from holdfast.runner.onhost import evidence
+from holdfast.runner.root_causes import Cause, Closed, barriers, causes_of, in_words, put_first, unit_cause, units_of
+
+NOW_S = 1_800_000_000.0
+
+
+def said(*texts: str, by: str = "engine") -> tuple[Word, ...]:
+    """Lines of a journal, a second apart; one that begins with ``systemd:`` is its."""
+    return tuple(
+        Word(NOW_S + index, "systemd" if text.startswith("systemd:") else by, text.removeprefix("systemd:"))
+        for index, text in enumerate(texts)
+    )
+
+
+# What b told on 24 December 2026, when haproxy.cfg held the word "garbage".
+LOOP = [
+    "systemd:Starting haproxy.service - HAProxy Load Balancer...",
+    "[NOTICE]   (1629) : path to executable is /usr/sbin/haproxy",
+    "[ALERT]    (1629) : config : parsing [/etc/haproxy/haproxy.cfg:1]: unknown keyword 'garbage' out of section.",
+    "[ALERT]    (1629) : config : Error(s) found in configuration file : /etc/haproxy/haproxy.cfg",
+    "[ALERT]    (1629) : config : Fatal errors found in configuration.",
+    "systemd:haproxy.service: Main process exited, code=exited, status=1/FAILURE",
+    "systemd:haproxy.service: Failed with result 'exit-code'.",
+    "systemd:Failed to start haproxy.service - HAProxy Load Balancer.",
+    "systemd:haproxy.service: Scheduled restart job, restart counter is at 10.",
+]
+
+
+# As the engines write them; the reason is never the last line.
+@pytest.mark.parametrize(
+    ("lines", "words"),
+    [
+        (
+            (
+                '2026-12-24 13:00:01.123 UTC [812] FATAL:  data directory "/var/lib/x/main" has wrong ownership',
+                "2026-12-24 13:00:01.123 UTC [812] HINT:  The server must be started by the user that owns it.",
+                "2026-12-24 13:00:02 UTC [813] FATAL:  the database system is starting up",
+                "INFO: no action. I am (b), a secondary",
+            ),
+            'data directory "/var/lib/x/main" has wrong ownership',
+        ),
+        (
+            (
+                '{"level":"info","ts":"2026-12-24T13:00:01Z","msg":"starting"}',
+                '{"level":"fatal","ts":"2026-12-24T13:00:01Z","msg":"failed to verify flags","error":"expected IP"}',
+                "systemd:x.service: Main process exited, code=exited, status=1/FAILURE",
+                "systemd:x.service: Failed with result 'exit-code'.",
+            ),
+            "failed to verify flags: expected IP",
+        ),
+        (
+            (
+                'time=2026-12-24T13:00:01Z level=ERROR source=x.go:1 msg="Fatal error" err="read TOC: invalid size"',
+                "systemd:x.service: Scheduled restart job, restart counter is at 7.",
+            ),
+            "Fatal error: read TOC: invalid size",
+        ),
+        (
+            (
+                "812:M 24 Dec 2026 13:00:01.123 # Bad file format reading the append only file x.aof",
+                "812:M 24 Dec 2026 13:00:01.124 # Fatal error loading the DB, check server logs. Exiting.",
+            ),
+            "812:M 24 Dec 2026 13:00:01.123 # Bad file format reading the append only file x.aof",
+        ),
+        (
+            ('2026/12/24 13:00:01 [emerg] 812#812: unknown directive "sever" in /etc/x.conf:3',),
+            'unknown directive "sever" in /etc/x.conf:3',
+        ),
+        (
+            ("systemd:x.service: Failed at step EXEC spawning /usr/bin/x: No such file or directory",),
+            "x.service: Failed at step EXEC spawning /usr/bin/x: No such file or directory",
+        ),
+        (LOOP, "config : parsing [/etc/haproxy/haproxy.cfg:1]: unknown keyword 'garbage' out of section."),
+        (("all is well", "systemd:Started x.service - X."), ""),
+    ],
+)
+def test_an_engines_own_words_are_those_that_say_why(lines: tuple[str, ...], words: str) -> None:
+    assert last_words(said(*lines)) == words
+
+
+def test_words_of_another_time_explain_nothing() -> None:
+    old = Word(NOW_S - 3600, "engine", "FATAL: disk on fire")
+    assert last_words([old, *said("I follow the leader")]) == ""
+
+
+STOPPED = said(
+    "systemd:Started x.service - X.", "systemd:Stopping x.service - X...", "systemd:Stopped x.service - X."
+)
+ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated successfully.")
+
+
+@pytest.mark.parametrize(
+    ("facts", "words", "what"),
+    [
+        ({"ActiveState": "active"}, ENDED, None),
+        ({"ActiveState": "inactive"}, STOPPED, "x.service was stopped by hand at {at}"),
+        ({"ActiveState": "inactive"}, ENDED, "x.service ended by itself at {at}"),
+        ({"ActiveState": "inactive", "Type": "oneshot"}, ENDED, None),
+        (
+            {"ActiveState": "inactive", "UnitFileState": "masked"},
+            STOPPED,
+            "x.service is masked, so nothing starts it",
+        ),
+        (
+            {"ActiveState": "inactive", "UnitFileState": "masked-runtime"},
+            (),
+            "x.service is masked, so nothing starts it",
+        ),
+        ({"ActiveState": "failed", "Result": "oom-kill"}, (), "x.service was killed, as memory ran out"),
+        ({"ActiveState": "failed", "ExecMainStatus": "1", "NRestarts": "0"}, (), "x.service ends with exit code 1"),
+        ({"ActiveState": "activating", "NRestarts": "9"}, (), "x.service ends at each start, 9 times so far"),
+        ({"ActiveState": "activating", "NRestarts": "0"}, (), None),
+        (
+            {"ActiveState": "active", "halted": True, "MainPID": "7"},
+            (),
+            "x.service is halted: its process 7 got a SIGSTOP",
+        ),
+    ],
+)
+def test_a_unit_that_does_not_run_says_why(facts: dict[str, Any], words: tuple[Word, ...], what: str | None) -> None:
+    found = unit_cause("b", "x.service", {"InactiveEnterTimestamp": f"@{NOW_S:.0f}"} | facts, words)
+    at = f"{datetime.fromtimestamp(NOW_S).astimezone():%H:%M:%S}"
+    assert (found and found.what) == (what and what.format(at=at))
+
+
+def test_a_unit_that_was_started_again_was_not_stopped() -> None:
+    assert was_stopped(STOPPED)
+    assert not was_stopped([*STOPPED, *said("systemd:Started x.service - X.")])
+
+
+def test_closed_ports_are_told_in_one_sentence() -> None:
+    closed = [Closed(source, "b", port) for source in "ac" for port in (2379, 2380)]
+    assert in_words(closed) == ("b cannot be reached at 2379 and 2380 by a and c",)
+    assert in_words(Closed("a", target, 5432) for target in "bc") == ("a cannot reach b and c at 5432",)
+    assert in_words([]) == ()
+
+
+def test_the_cause_comes_first_and_what_was_noticed_after_it() -> None:
+    noticed = Reading(State.DOWN, reason="does not answer", remedy="read the journal")
+    found = put_first(noticed, (Cause("the disk is full", "make room"),), "could not write: No space left")
+    assert found.reason == "the disk is full; its own words: could not write: No space left (does not answer)"
+    assert found.remedy == "make room"
+    assert put_first(noticed, (), "") == noticed
+    assert put_first(noticed, (), "no such user").reason == "does not answer; its own words: no such user"
+
+
+def test_a_server_tells_closed_ports_from_open_ones() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_server(("127.0.0.1", 0)) as gone:
+        here, there = server.getsockname(), gone.getsockname()
+        gone.close()
+        assert evidence.closed([here, there]) == [[*there, "refused"]]
+
+
+def test_a_server_tells_what_belongs_to_somebody_else(tmp_path: Path) -> None:
+    me = evidence.name_of(os.getuid())
+    (tmp_path / "deep").mkdir()
+    (tmp_path / "deep" / "file").touch()
+    assert evidence.wrong_owner(tmp_path, me) == []
+    assert evidence.wrong_owner(tmp_path, "nobody") == [str(tmp_path), me, "nobody"]
+    assert evidence.ailing(tmp_path / "gone", me) == {"missing": "No such file or directory"}
+
+
+SHOP = make_design(load(house.ROOT / "cluster.yaml"))
+
+
+def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
+    well = dict.fromkeys(SHOP.members, Reading(State.OK))
+    dcs = next(each for each in SHOP.of("etcd") if each.host == "b")
+    (port, *_) = sorted(SHOP.declarations[dcs].listens)
+    closed = frozenset(Closed(source, "b", port) for source in "ac")
+    (found,) = barriers(SHOP, dcs, closed, well)
+    assert found.what == f"b cannot be reached at {port} by a and c"
+    assert "nft list ruleset on b" in found.remedy
+    others = [each for each in SHOP.of("etcd") if each.host == "a"]
+    assert [barriers(SHOP, each, closed, well)[0].what for each in others] == [f"b cannot be reached at {port} by a"]
+    stranger = next(each for each in SHOP.of("valkey") if each.host == "b")
+    assert barriers(SHOP, stranger, closed, well) == ()
+
+
+def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
+    well = dict.fromkeys(SHOP.members, Reading(State.OK))
+    cache = next(each for each in SHOP.of("valkey") if each.host == "b")
+    (port, *_) = sorted(SHOP.declarations[cache].listens)
+    closed = [Closed("a", "b", port, refused=True)]
+    assert barriers(SHOP, cache, closed, well)
+    assert barriers(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()
+
+
+def told(member: Member, **more: Any) -> dict[str, Any]:
+    """What a host tells when all is well on it."""
+    units = {name: {"ActiveState": "active", "halted": False} for name in units_of(SHOP, member)}
+    return {"now_s": NOW_S, "units": units, "words": {}, "homes": {}, "folders": {}, "closed": []} | more
+
+
+def test_disks_and_owners_are_told() -> None:
+    member = next(each for each in SHOP.of("valkey") if each.host == "b")
+    unit, data = units_of(SHOP, member)[0], "/var/lib/data"
+    homes, strange = {unit: [data]}, {data: {"wrong_owner": [f"{data}/dump", "root", "cache"]}}
+    assert causes_of(SHOP, member, {}, told(member, folders=strange, homes=homes)) == ()
+    denied = {unit: [{"at_s": NOW_S, "by": "engine", "text": "dump: Permission denied"}]}
+    (found,) = causes_of(SHOP, member, {}, told(member, folders=strange, homes=homes, words=denied))
+    assert found.what == f"{data}/dump belongs to root, not to cache"
+    (full,) = causes_of(SHOP, member, {}, told(member, folders={data: {"full": 4096}}, homes=homes))
+    assert full.what == f"the disk of {data} is full"
+
+
+def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None:
+    member = next(each for each in SHOP.of("valkey") if each.host == "b")
+    own = [part for part in SHOP.parts[member] if isinstance(part, (Directory, File, Package, User))]
+    file = next(part for part in own if isinstance(part, File))
+    same: dict[str, dict[str, str]] = {key_of(part): {"state": "same"} for part in own}
+    other = same | {key_of(file): {"state": "differs", "why": "content", "sha256": "b"}}
+
+    def seen(written: str) -> tuple[Cause, ...]:
+        ledger = {"design": SHOP.digest, "files": {file.path: {"sha256": written}}}
+        return causes_of(SHOP, member, {"ledger": ledger, "states": other}, told(member))
+
+    assert [each.what for each in seen("a")] == [f"{file.path} was changed by hand"]
+    assert seen("b") == ()
