@@ -4,12 +4,10 @@ import json
 import os
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from threading import Event
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -116,19 +114,19 @@ class WaitsError(Exception):
 def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
     """The only member of a database with backups, whose first pause ends the test's call."""
 
-    def pause(_seconds: float) -> None:
+    def once(_timeout_s: float, _interval_s: float) -> Iterator[float]:
+        yield 0.0
         raise WaitsError
 
     for name in ("DATA", "FORCED", "EMPTY", "SEED_WANTED", "SEED_NOTE"):
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
-    # For this module only: other threads of the process sleep too.
-    monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pause))
+    monkeypatch.setattr(run, "polls", once)
     told = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
         "own": "a",
         "members": {"a": ""},
         "store": "x",
-        "starting": f"{tmp_path}/starting",
+        "starting": tmp_path / "starting",
     }
     return facts.Facts(**known)
 

@@ -15,13 +15,14 @@ from holdfast.components.galera.service.decision import (
     RESTORES,
     RUNS,
     Answer,
-    Note,
+    LastView,
     decide,
     is_stranded,
     newest,
-    read_note,
+    read_last_view,
 )
 from holdfast.components.galera.service.roles import ServerStatus, is_left_out, role_of, server_status, should_claim
+from holdfast.components.galera.service.state import MemberState
 from holdfast.model.probes import Output, State
 
 ORDER = ("a", "b", "c")
@@ -75,7 +76,7 @@ class Machines:
         self.stuck: frozenset[str] = frozenset()
         self.names: dict[str, str] = {}
         self.positions = dict.fromkeys(ORDER, 0)
-        self.notes: dict[str, Note | None] = dict.fromkeys(ORDER)
+        self.notes: dict[str, LastView | None] = dict.fromkeys(ORDER)
         self.saved = 0
 
     def install(self, members: frozenset[str]) -> None:
@@ -83,7 +84,7 @@ class Machines:
         self.views += 1
         self.cluster = members
         names = frozenset(self.names[each] for each in members)
-        self.notes |= {each: Note(self.names[each], str(self.views), names) for each in members}
+        self.notes |= {each: LastView(self.names[each], str(self.views), names) for each in members}
 
     def start(self, member: str) -> None:
         self.runs += 1
@@ -207,8 +208,8 @@ def test_restored_data_win_over_newer_ones_that_were_left() -> None:
     restored = Answer(READY, "restored 1", 3, ended=frozenset({CLUSTER}))
     assert starters({"a": restored, "b": ready(900), "c": ready(901)}) == ["a"]
     # Whoever ran the former cluster last may have a note that would allow it to start alone.
-    note = Note("run 1", "7", frozenset({"run 1"}))
-    assert starters({"a": restored, "b": replace(ready(900), note=note), "c": ready(901)}) == ["a"]
+    note = LastView("run 1", "7", frozenset({"run 1"}))
+    assert starters({"a": restored, "b": replace(ready(900), last_view=note), "c": ready(901)}) == ["a"]
     # A power cut of all before the others had their copy, and the one with these data is away or has lost them.
     gone = Answer(READY)
     assert starters({"a": gone, "b": replace(ready(900), ended=frozenset({CLUSTER})), "c": ready(901)}) == []
@@ -257,11 +258,11 @@ def test_a_joiner_gives_up_soon_when_a_member_waits_for_it_and_late_when_all_are
 
 
 def test_a_member_is_left_out_when_others_serve_and_do_not_count_it() -> None:
-    without = {"role": "writer", "members": ["a", "c"]}
-    assert is_left_out("b", [without, {}])
-    assert not is_left_out("b", [without, {"role": "replica", "members": ["a", "b", "c"]}]), "it catches up"
-    assert not is_left_out("b", [{}, {}]), "it is cut off"
-    assert not is_left_out("b", [{"role": "", "members": []}, {}]), "nobody has a majority"
+    without = MemberState(role="writer", members=("a", "c"))
+    assert is_left_out("b", [without, MemberState()])
+    assert not is_left_out("b", [without, MemberState(role="replica", members=ORDER)]), "it catches up"
+    assert not is_left_out("b", [MemberState(), MemberState()]), "it is cut off"
+    assert not is_left_out("b", [MemberState(BUSY), MemberState()]), "nobody has a majority"
 
 
 @pytest.mark.parametrize(
@@ -281,6 +282,6 @@ def test_status_says_why_a_member_does_not_serve(said: str, state: State, words:
 
 def test_a_note_that_is_not_whole_is_none() -> None:
     text = "my_uuid: x\n#vwbeg\nview_id: 3 x 12\nbootstrap: 0\nmember: x 0\nmember: y 0\n#vwend\n"
-    assert read_note(text) == Note("x", "3 x 12", frozenset("xy"))
-    assert read_note(text[:40]) is None
-    assert read_note("") is None
+    assert read_last_view(text) == LastView("x", "3 x 12", frozenset("xy"))
+    assert read_last_view(text[:40]) is None
+    assert read_last_view("") is None

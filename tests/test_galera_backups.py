@@ -11,7 +11,6 @@ from holdfast.components.galera.service.archive import answer, is_due, last_time
 from holdfast.components.galera.service.kept import (
     Kept,
     NoBackupError,
-    RecoveryTarget,
     base_of,
     history_at,
     lacks_log,
@@ -20,6 +19,7 @@ from holdfast.components.galera.service.kept import (
 )
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.galera.service.roles import archivist
+from holdfast.components.galera.service.state import RecoveryTarget
 from holdfast.components.restic.service.streams import outdated
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()

@@ -9,6 +9,8 @@ import pytest
 from holdfast.components.galera import recovery
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service.run import is_restored
+from holdfast.components.galera.service.state import Restore
+from holdfast.host import records
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 
@@ -63,7 +65,7 @@ def test_a_resumed_restore_archives_the_binlog_with_the_last_commit(
 
 def test_the_note_of_an_earlier_restore_does_not_make_old_data_the_restored_ones() -> None:
     """This host has restored "one", which went on as "two"; then a restore on another host has ended that."""
-    assert is_restored("one", NOTE | {"phase": "done"})
-    assert not is_restored("two", NOTE | {"phase": "done"})
-    assert not is_restored("one", NOTE | {"phase": "prepared"})
-    assert not is_restored("one", {})
+    assert is_restored("one", records.load(Restore, NOTE | {"phase": "done"}))
+    assert not is_restored("two", records.load(Restore, NOTE | {"phase": "done"}))
+    assert not is_restored("one", records.load(Restore, NOTE | {"phase": "prepared"}))
+    assert not is_restored("one", Restore())

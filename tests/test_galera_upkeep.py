@@ -16,6 +16,7 @@ from holdfast.components.galera.service.archive import answer
 from holdfast.components.galera.service.metrics import page
 from holdfast.components.galera.service.reload import changes
 from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
+from holdfast.components.galera.service.state import MemberState
 from holdfast.components.galera.settings import DEFAULTS, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.components.galera.symptoms import SYMPTOMS
@@ -168,10 +169,10 @@ def test_a_server_that_cannot_start_says_why_in_its_own_words() -> None:
 def test_a_server_that_ends_again_and_again_is_no_longer_said_to_start() -> None:
     failed = 0
     for _ in range(4):
-        failed = failed_starts({"failed": failed, "begun_s": 100.0}, now_s=110.0)
+        failed = failed_starts(MemberState(failed=failed, begun_s=100.0), now_s=110.0)
     assert "4 times" in starting_words(failed)
-    assert starting_words(failed_starts({"failed": 4, "begun_s": 100.0}, now_s=5000.0)).startswith("starts")
-    assert failed_starts({}, now_s=10.0) == 0
+    assert starting_words(failed_starts(MemberState(failed=4, begun_s=100.0), now_s=5000.0)).startswith("starts")
+    assert failed_starts(MemberState(), now_s=10.0) == 0
 
 
 def test_statements_are_shown_without_their_values() -> None:
@@ -181,13 +182,13 @@ def test_statements_are_shown_without_their_values() -> None:
 
 
 def test_an_arbitrator_stays_only_while_its_cluster_may_run() -> None:
-    runs, waits = {"phase": "runs", "cluster": "one"}, {"phase": "ready", "cluster": "one"}
+    runs, waits = MemberState("runs", cluster="one"), MemberState("ready", cluster="one")
     assert not has_ended({"one"}, {"a": runs, "b": waits})
     assert not has_ended({"one"}, {})
     assert has_ended({"one"}, {"b": waits})
     assert has_ended({"before a restore"}, {"a": runs})
     assert obstacle("c", {"a": runs})
-    assert not obstacle("c", {"a": {**runs, "arbitrators": ["c"]}})
+    assert not obstacle("c", {"a": MemberState("runs", cluster="one", arbitrators=("c",))})
 
 
 WITH_ARBITRATOR = """

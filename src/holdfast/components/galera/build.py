@@ -68,6 +68,7 @@ MODULES = (
     "run",
     "seed",
     "session",
+    "state",
     "status",
     "store",
 )
@@ -148,7 +149,8 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
     at_start, at_once = parameters(options_of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
-        *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl", "python3")),
+        *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
+        *(Package(name) for name in ("python3", "python3-pymysql")),
         *(Secret(secret(name)) for name in accounts(context)),
         Directory(CONFIGURATION),
         *certificates(context.host.name, UNIT, Effect.RELOAD),

@@ -1,23 +1,25 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Databases and their owners: galera-tool accounts FACTS apply|check"""
 
+import os
 import re
 import sys
-import time
+from contextlib import closing
 from hashlib import sha1
 
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.waiting import polls
+
 from .decision import READY, RUNS
-from .facts import SEED, Facts, read_facts, read_json
+from .facts import Facts, read_facts
 from .peers import state_of, states
 from .roles import SYNCED
-from .session import Session, SilentError, StatementError, quoted
+from .session import Session, quoted
+from .state import Seeding
 
-# What a program ends with that is to be asked again later (sysexits.h).
-EX_TEMPFAIL = 75
-# As timeout(1) ends: a check that ends so has not said no.
-TIMED_OUT = 124
-LIMIT_S = 60.0
-# The other site reads the log, and makes dumps.
+TIMEOUT_S = 60.0
+# The other site reads the binlog, and makes dumps.
 REPLICATOR = "holdfast_site"
 REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
 
@@ -50,11 +52,11 @@ def patterns(name: str) -> tuple[str, str]:
 
 
 def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
-    """Return the accounts that are not as they should be. Raises SilentError, StatementError."""
+    """Return the accounts that are not as they should be. Raises Failed."""
     proof = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
-    rows = session.ask(f"SELECT CONCAT(User, ' ', {proof}) FROM mysql.global_priv WHERE Host = '%'", LIMIT_S)  # noqa: S608
-    databases = session.ask("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA", LIMIT_S)
-    grants = session.ask("SELECT CONCAT(User, ' ', Db) FROM mysql.db WHERE Host = '%'", LIMIT_S)
+    rows = session.query(f"SELECT CONCAT(User, ' ', {proof}) FROM mysql.global_priv WHERE Host = '%'", TIMEOUT_S)  # noqa: S608
+    databases = session.query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA", TIMEOUT_S)
+    grants = session.query("SELECT CONCAT(User, ' ', Db) FROM mysql.db WHERE Host = '%'", TIMEOUT_S)
     known = {
         user: set(re.findall(r"\*[0-9A-F]{40}", proof)) for user, _, proof in (row.partition(" ") for row in rows)
     }
@@ -68,35 +70,34 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
 
 
 def wait_for_server(facts: Facts) -> None:
-    """Wait until the server serves. Raises SystemExit: with EX_TEMPFAIL while it or the first one gets all data."""
-    end = time.monotonic() + LIMIT_S
-    seed: dict[str, str] = {}
-    while True:
+    """Wait until the server is synced. Raises SystemExit: "try again" while a state transfer or a restore runs."""
+    seed = Seeding()
+    for _ in polls(TIMEOUT_S, 0.5):
         state = state_of(facts, facts.own)
-        if state.get("phase") == RUNS and state.get("state") == SYNCED:
+        if state.phase == RUNS and state.state == SYNCED:
             return
-        if state.get("phase") == READY:
-            seed = next((each[SEED] for each in states(facts, facts.members).values() if SEED in each), seed)
-        if time.monotonic() > end:
-            print(state.get("why") or "the server does not answer")
-            sys.exit(EX_TEMPFAIL if state.get("phase") != READY or "restores" in seed else 1)
-        time.sleep(0.5)
+        if state.phase == READY:
+            seed = next((each.seed for each in states(facts, facts.members).values() if each.seed), seed)
+    print(state.why or "the server does not answer")
+    sys.exit(os.EX_TEMPFAIL if state.phase != READY or seed.restores else 1)
 
 
-def main(facts: Facts, act: str) -> None:
-    """Make the accounts, or end with 1 when one is missing."""
-    wanted, session = read_json(facts.accounts), Session()
+def main(facts: Facts, session: Session, act: str) -> None:
+    """Make the accounts, or check them and exit with 1 if one is missing."""
+    wanted = records.read(dict[str, list[str]], facts.accounts)
     if act == "check":
         sys.exit(1 if missing(session, wanted) else 0)
     wait_for_server(facts)
     for name in missing(session, wanted):
         for statement in statements(name, *wanted[name]):
-            session.ask(statement, timeout_s=20.0)
+            session.query(statement, timeout_s=20.0)
 
 
 if __name__ == "__main__":
     try:
-        main(read_facts(sys.argv[1]), sys.argv[2])
-    except (SilentError, StatementError) as error:
+        with closing(Session()) as own:
+            main(read_facts(sys.argv[1]), own, sys.argv[2])
+    except (Failed, OSError) as error:
         print(error, file=sys.stderr)
-        sys.exit(TIMED_OUT if isinstance(error.__cause__, TimeoutError) else 1)
+        # A check that has timed out has not said no.
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)

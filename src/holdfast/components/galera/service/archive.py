@@ -22,11 +22,14 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from holdfast.host.errors import Failed
+
 from .facts import Facts, facts_for_root, read_json, write_json
 from .kept import Kept, covered, reach_of
 from .peers import state_of
 from .roles import archivist
-from .store import Failed, ask, everything, keep
+from .state import MemberState
+from .store import ask, everything, keep
 
 # Of root alone: what was done last.
 FOLDER = Path("/var/lib/galera-archive")
@@ -70,10 +73,10 @@ def locked(what: str) -> Iterator[None]:
 # Log
 
 
-def is_archivist(facts: Facts, state: Data) -> bool:
+def is_archivist(facts: Facts, state: MemberState) -> bool:
     """Tell whether this member makes the backups. At a standby site none does."""
-    serves = state.get("role") and not state.get("read_only")
-    return bool(serves) and archivist(state["members"], state["writer"]) == facts.own
+    serves = state.role and not state.read_only
+    return bool(serves) and archivist(state.members, state.writer) == facts.own
 
 
 def upkeep(facts: Facts) -> None:
@@ -83,7 +86,7 @@ def upkeep(facts: Facts) -> None:
     if not facts.places or not is_archivist(facts, state):
         note(at=time.time(), busy=False, places={})
         return
-    places = hand_over(facts, state["cluster"])
+    places = hand_over(facts, state.cluster)
     note(at=time.time(), busy=True, places=places)
     if any(is_due(time.time(), facts.schedule, each) for each in places.values()):
         subprocess.run(["systemctl", "start", "--no-block", BACKUP_UNIT], check=False)
@@ -167,7 +170,7 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
     """Make a backup in every place, or ``only_due`` where one is due; return what went wrong, by place."""
     with locked("backup"):
         begun, wrong = time.time(), {}
-        history = state_of(facts, facts.own).get("cluster", "")
+        history = state_of(facts, facts.own).cluster
         if not history:
             raise Failed("the database does not run on this host")
         known = noted().get("places", {}) if only_due else {}
@@ -190,9 +193,9 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
 def wait_for_server(facts: Facts) -> None:
     """Wait until the server on this host serves: after a restore it gets all of its data first. Raises Failed."""
     end = time.monotonic() + COPIED_S
-    while not (state := state_of(facts, facts.own)).get("role"):
+    while not (state := state_of(facts, facts.own)).role:
         if time.monotonic() > end:
-            raise Failed(f"the database on this host does not serve: {state.get('why') or 'it does not answer'}")
+            raise Failed(f"the database on this host does not serve: {state.why or 'it does not answer'}")
         time.sleep(1)
 
 
@@ -210,7 +213,7 @@ def listed(facts: Facts, *, thorough: bool) -> list[Data]:
     problems = {}
     state = state_of(facts, facts.own)
     if thorough and is_archivist(facts, state):
-        problems = {place: each["why"] for place, each in hand_over(facts, state["cluster"], anew=True).items()}
+        problems = {place: each["why"] for place, each in hand_over(facts, state.cluster, anew=True).items()}
     kept, silent = everything(facts)
     return [
         answer(place, [each for each in kept if each.place == place], silent.get(place) or problems.get(place, ""))

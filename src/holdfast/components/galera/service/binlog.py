@@ -1,7 +1,7 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The server's binary log, as far as backups must know it: where each transaction begins, its number, and its time.
+"""The binlog's format, as far as backups must know it: where each transaction begins, its number, and its time.
 
-All members give a transaction the same number (`wsrep_gtid_mode`), so the log of one goes on where that of another
+All members give a transaction the same GTID (`wsrep_gtid_mode`), so the binlog of one goes on where that of another
 ends. Other numbers are of changes that a member made for itself alone.
 """
 
@@ -9,6 +9,8 @@ import re
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
+
+from holdfast.host.errors import Failed
 
 MAGIC = b"\xfebin"
 _HEADER = struct.Struct("<IBIIIH")
@@ -45,14 +47,10 @@ class Head:
     after: int
 
 
-class DamagedLogError(Exception):
-    """A file is none of the binary log."""
-
-
-def read_head(log: bytes, domain: int) -> Head:
-    """Read how a file begins; its first part is enough. Raises DamagedLogError."""
+def read_head(binlog: bytes, domain: int) -> Head:
+    """Read how a file begins; its first part is enough. Raises Failed."""
     made, after = 0, 0
-    for kind, at, _, _, body in _events(log, (_FORMAT, _GTID_LIST)):
+    for kind, at, _, _, body in _events(binlog, (_FORMAT, _GTID_LIST)):
         if kind == _FORMAT:
             made = at
         elif kind == _GTID_LIST:
@@ -61,14 +59,14 @@ def read_head(log: bytes, domain: int) -> Head:
     return Head(made, after)
 
 
-def transactions(log: bytes, domain: int) -> Iterator[Transaction]:
-    """Yield the transactions of a file that the whole cluster has, in their order. Raises DamagedLogError.
+def transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
+    """Yield the transactions of a file that the whole cluster has, in their order. Raises Failed.
 
     The last one is left out while it is not whole: somebody is writing it, or a power cut came between.
     """
     known: tuple[int, int, int] | None = None
     drops, alone = "", False
-    for kind, at, begin, end, body in _events(log, (_QUERY, _XID, _GTID)):
+    for kind, at, begin, end, body in _events(binlog, (_QUERY, _XID, _GTID)):
         if kind == _GTID:
             number, its_domain, flags = struct.unpack_from("<QIB", body)
             known, drops, alone = ((number, at, begin) if its_domain == domain else None), "", bool(flags & _ALONE)
@@ -98,19 +96,19 @@ def dropped(database: str, statement: bytes) -> str:
     return f"{words} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _events(log: bytes, wanted: tuple[int, ...]) -> Iterator[tuple[int, int, int, int, bytes]]:
-    """Yield kind, time, begin, end and body of every whole event of some kinds. Raises DamagedLogError."""
-    if log[: len(MAGIC)] != MAGIC:
-        raise DamagedLogError("it does not begin like a binary log")
-    begin, whole = len(MAGIC), len(log)
+def _events(binlog: bytes, wanted: tuple[int, ...]) -> Iterator[tuple[int, int, int, int, bytes]]:
+    """Yield kind, time, begin, end and body of every whole event of some kinds. Raises Failed."""
+    if binlog[: len(MAGIC)] != MAGIC:
+        raise Failed("the file is no binlog")
+    begin, whole = len(MAGIC), len(binlog)
     while begin + _HEADER.size <= whole:
-        at, kind, _, size, _, _ = _HEADER.unpack_from(log, begin)
+        at, kind, _, size, _, _ = _HEADER.unpack_from(binlog, begin)
         end = begin + size
         # The rest of a file that a power cut has left is empty.
         if size < _HEADER.size or end > whole:
             return
         if kind in wanted:
-            yield kind, at, begin, end, log[begin + _HEADER.size : end]
+            yield kind, at, begin, end, binlog[begin + _HEADER.size : end]
         begin = end
 
 

@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The binary log on this host, and how it is replayed.
+"""This host's binlog files, and how one is replayed.
 
 galera-tool binlog_files FACTS files                     its files, as JSON
 galera-tool binlog_files FACTS drop                      what was dropped or emptied last, as JSON
@@ -8,15 +8,17 @@ galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
 """
 
 import json
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+
 from .binlog import Transaction, read_head, transactions
 from .facts import DATA, Facts, read_facts
-from .kept import RecoveryTarget
+from .state import RecoveryTarget
 
 INDEX = DATA / "binlog.index"
 # How a file begins is told in its first events.
@@ -25,10 +27,12 @@ HEAD_BYTES = 1 << 16
 LOADING = "holdfast_loading"
 # Objects of the programs here: nobody wants these back.
 OWN = ("holdfast.", LOADING)
+# One transaction may rewrite the largest table.
+REPLAY_TIMEOUT_S = 86400.0
 
 
 def paths() -> list[Path]:
-    """Return the files of the log, oldest first."""
+    """Return the binlog files, oldest first."""
     lines = INDEX.read_text().splitlines() if INDEX.exists() else []
     return [path for path in (DATA / line for line in lines) if path.exists()]
 
@@ -72,29 +76,34 @@ def is_loss(drops: str) -> bool:
     return bool(drops) and not any(name in drops for name in OWN)
 
 
-def replay(file: Path, folder: Path, number: int, goal: RecoveryTarget, domain: int) -> dict[str, Any]:
-    """Give a copy what a file has after a transaction, up to a goal. Return the last one, and whether that is all.
+def replay(file: Path, folder: Path, number: int, target: RecoveryTarget, domain: int) -> dict[str, Any]:
+    """Give a copy what a file has after a transaction, up to a target. Return the last one, and whether that is all.
 
-    Raises CalledProcessError.
+    Raises Failed.
     """
-    log = file.read_bytes()
-    new = [each for each in transactions(log, domain) if each.number > number]
-    wanted = list(up_to(new, goal))
+    binlog = file.read_bytes()
+    new = [each for each in transactions(binlog, domain) if each.number > number]
+    wanted = list(up_to(new, target))
     if wanted:
         part = (f"--start-position={wanted[0].begin}", f"--stop-position={wanted[-1].end}")
-        reader = subprocess.Popen(["mariadb-binlog", "--no-defaults", *part, str(file)], stdout=subprocess.PIPE)
-        socket = f"--socket={folder / 'socket'}"
-        done = subprocess.run(["mariadb", "--no-defaults", "--binary-mode", socket], stdin=reader.stdout)
-        if reader.wait() or done.returncode:
-            raise OSError(f"{file.name} cannot be replayed after transaction {number}")
+        client = (
+            "mariadb",
+            "--no-defaults",
+            "--binary-mode",
+            "--skip-print-query-on-error",
+            f"--socket={folder / 'socket'}",
+        )
+        done = commands.pipe(("mariadb-binlog", "--no-defaults", *part, file), client, REPLAY_TIMEOUT_S)
+        if not done.ok:
+            raise Failed(f"{file.name} cannot be replayed after transaction {number}: {done.failure}")
     last = {"number": wanted[-1].number, "at": wanted[-1].at} if wanted else {"number": number, "at": 0}
     return last | {"reached": len(wanted) < len(new)}
 
 
-def up_to(found: list[Transaction], goal: RecoveryTarget) -> Iterator[Transaction]:
-    """Yield the transactions before the first one that does not belong to a goal."""
+def up_to(found: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
+    """Yield the transactions before the first one that does not belong to a target."""
     for each in found:
-        if not goal.wants(each.number, each.at):
+        if not target.wants(each.number, each.at):
             return
         yield each
 
@@ -107,10 +116,10 @@ def main(facts: Facts, act: str, *words: str) -> None:
     elif act == "drop":
         print(json.dumps(last_drop(facts.domain)))
     else:
-        file, folder, number, goal = words
+        file, folder, number, target = words
         print(
             json.dumps(
-                replay(Path(file), Path(folder), int(number), RecoveryTarget(**json.loads(goal)), facts.domain)
+                replay(Path(file), Path(folder), int(number), records.parse(RecoveryTarget, target), facts.domain)
             )
         )
 
@@ -118,5 +127,5 @@ def main(facts: Facts, act: str, *words: str) -> None:
 if __name__ == "__main__":
     try:
         main(read_facts(sys.argv[1]), *sys.argv[2:])
-    except OSError as error:
+    except (Failed, OSError) as error:
         sys.exit(str(error))

@@ -20,14 +20,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from holdfast.host.errors import Failed
+
 from .archive import hand_over, note, noted
 from .binlog_files import LOADING
 from .facts import COPIES, DATA, Facts, facts_for_root
-from .kept import Kept, NoBackupError, RecoveryTarget, base_of, covered, lacks_log, log_from
+from .kept import Kept, NoBackupError, base_of, covered, lacks_log, log_from
 from .peers import state_of
 from .roles import WRITER
 from .session import quoted
-from .store import AS_SERVER, Failed, as_server, ask, bring, everything, make_folder
+from .state import RecoveryTarget
+from .store import AS_SERVER, as_server, ask, bring, everything, make_folder
 
 PROOF_UNIT, COPY_UNIT = "galera-proof.service", "galera-copy.service"
 SERVER = (
@@ -180,17 +183,17 @@ def remove(folder: Path) -> None:
 def prove(facts: Facts) -> bool:
     """Try the backup of the place that was tried longest ago; return whether it is good."""
     state = state_of(facts, facts.own)
-    if state.get("read_only"):
+    if state.read_only:
         print("the site in charge makes the backups, and proves them")
         return True
-    if state.get("role") == WRITER and len(facts.members) > 1:
+    if state.role == WRITER and len(facts.members) > 1:
         print("this host serves its customers; another one proves the backups")
         return True
     proofs = noted().get("proofs", {})
     place = min(facts.places, key=lambda each: proofs.get(each, {}).get("at", 0))
     begun, last = time.time(), proofs.get(place, {}).get("proven", 0)
     try:
-        words = proven(facts, place, state["cluster"])
+        words = proven(facts, place, state.cluster)
         found = {"at": begun, "why": "", "proven": begun, "words": f"{words} in {time.time() - begun:.0f} s"}
     except (Failed, NoBackupError, OSError, KeyError) as error:
         found = {"at": begun, "why": str(error), "proven": last}

@@ -1,20 +1,19 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Who starts a cluster that nobody runs. Pure: every member decides by itself, and all come to the same end.
+"""Which member bootstraps a cluster that is down. Pure: each decides by itself, and all reach the same result.
 
-What does not run does not change. So whoever decides, whenever, has the same facts before him, and one rule that
-leads to one member:
+A member that does not run does not change. So all have the same facts, whenever they decide, and one rule:
 
-1. Those who ran the cluster last can start it alone. Galera notes on each member's disk who is in the cluster,
-   before it takes another change. When all whom such a note names are ready and have the same note, nobody else can
-   have gone on after them: that would have taken one of them.
-2. Without such a note (a clean stop removes it) every member of the design must be ready.
-3. Of these the newest position starts the cluster, the first in order among equals.
+1. The members of the last primary component can bootstrap without the others. Galera records that component on each
+   member's disk before it takes another change. When all members that such a record names are ready and have the same
+   record, nobody else can have gone on after them: that would have taken one of them.
+2. Without such a record (a clean stop removes it) every member of the design must be ready.
+3. Of these, the one with the highest position bootstraps; among equals, the first in order.
 
-Who is missing may have newer data, or run. Then the others wait for it, and only a person can say that it is gone for
-good (``without``).
+A missing member may have newer data, or still run. The others wait for it, and only a person can declare it lost
+(``without``).
 
-When a person takes the cluster back to an earlier moment, one member gets the data of then, and all wait for it. From
-then on the history that they had before counts for nothing (``ended``): whoever has data of it gets a copy.
+In a point-in-time recovery one member restores the data, and all wait for it. From then on their former history
+counts for nothing (``ended``): whoever has data of it gets a full state transfer (SST).
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -29,8 +28,8 @@ STRANDED_S, UNHEARD_S = 15.0, 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
-    """Galera's note of who was in the cluster last: ``own`` and ``members`` are names that it gives for one run."""
+class LastView:
+    """Galera's record of the last primary component. ``own`` and ``members`` are UUIDs, which last for one run."""
 
     own: str
     view: str
@@ -41,18 +40,18 @@ class Note:
 class Answer:
     """What a member says of itself.
 
-    - ``phase``: it `RUNS` in the cluster; it is `READY` to start, and does not run; it `RESTORES` the data of an
-      earlier moment for all; or it is `BUSY` otherwise.
+    - ``phase``: it `RUNS` in the cluster; it is `READY` to start, and does not run; it `RESTORES` a backup
+      for all; or it is `BUSY` otherwise.
     - ``cluster`` and ``position``: the name of its cluster's history, and how many changes of that it has.
-    - ``note``: who was there last, None after a clean stop.
-    - ``without``: whom a person has declared gone for good there. ``why``: what it is busy with.
+    - ``last_view``: who was there last, None after a clean stop.
+    - ``without``: whom a person has declared lost there. ``why``: what it is busy with.
     - ``ended``: clusters whose data count for nothing, since a restore has left them.
     """
 
     phase: str
     cluster: str = NO_CLUSTER
     position: int = -1
-    note: Note | None = None
+    last_view: LastView | None = None
     without: frozenset[str] = frozenset()
     why: str = ""
     ended: frozenset[str] = frozenset()
@@ -75,7 +74,7 @@ def decide(own: str, order: Iterable[str], answers: Mapping[str, Answer]) -> Dec
     """Return what a member does that is ready. ``answers``: of all members that gave one, its own among them."""
     names, told, answers = tuple(order), answers, valid(answers)
     if restoring := [name for name in names if name in answers and answers[name].phase == RESTORES]:
-        return Decision("wait", f"waits for {restoring[0]}, which gets the data of an earlier moment for all")
+        return Decision("wait", f"waits for {restoring[0]}, which is restoring a backup")
     if running := [name for name in names if name in answers and answers[name].phase == RUNS]:
         return Decision("join", f"{', '.join(running)} runs the cluster")
     ready = {name: answers[name] for name in names if name in answers and answers[name].phase == READY}
@@ -89,11 +88,11 @@ def decide(own: str, order: Iterable[str], answers: Mapping[str, Answer]) -> Dec
     first = newest(names, chosen)
     if chosen[first].is_empty and (left := [name for name in names if name in chosen and not told[name].is_empty]):
         return Decision(
-            "wait", f"waits for the data of a restore: {', '.join(left)} have only those that it has left"
+            "wait", f"waits for the restored data: {', '.join(left)} only have data from before the restore"
         )
     if first == own:
         return Decision("start", _reason(own, chosen))
-    return Decision("wait", f"waits for {first}, which starts the cluster: {_reason(first, chosen)}")
+    return Decision("wait", f"waits for {first}, which bootstraps the cluster: {_reason(first, chosen)}")
 
 
 def valid(answers: Mapping[str, Answer]) -> Mapping[str, Answer]:
@@ -109,20 +108,24 @@ def ended_by(answers: Iterable[Answer]) -> frozenset[str]:
 
 def _without_data(answer: Answer) -> Answer:
     if answer.phase == RUNS:
-        return replace(answer, phase=BUSY, why="runs with data that a restore has ended")
-    return replace(answer, cluster=NO_CLUSTER, position=-1, note=None)
+        return replace(answer, phase=BUSY, why="still runs with data from before a restore")
+    return replace(answer, cluster=NO_CLUSTER, position=-1, last_view=None)
 
 
 def last_together(ready: Mapping[str, Answer]) -> frozenset[str]:
-    """Return those who ran the cluster last, if all of them are there; else nobody."""
+    """Return the members of the last primary component, if all of them are ready; else nobody."""
     for answer in ready.values():
-        same = {each.note.own: name for name, each in ready.items() if each.note and _same(each.note, answer.note)}
-        if answer.note and same.keys() == answer.note.members:
+        same = {
+            each.last_view.own: name
+            for name, each in ready.items()
+            if each.last_view and _same(each.last_view, answer.last_view)
+        }
+        if answer.last_view and same.keys() == answer.last_view.members:
             return frozenset(same.values())
     return frozenset()
 
 
-def _same(one: Note, other: Note | None) -> bool:
+def _same(one: LastView, other: LastView | None) -> bool:
     return other is not None and (one.view, one.members) == (other.view, other.members)
 
 
@@ -159,11 +162,11 @@ def is_stranded(phases: Collection[str], unheard_s: float) -> bool:
     return unheard_s > (STRANDED_S if READY in phases else UNHEARD_S)
 
 
-def read_note(text: str) -> Note | None:
+def read_last_view(text: str) -> LastView | None:
     """Read Galera's file ``gvwstate.dat``; None when it is not whole."""
     lines = [line.split() for line in text.splitlines()]
     words = {line[0]: " ".join(line[1:]) for line in lines if len(line) > 1}
     members = frozenset(line[1] for line in lines if len(line) > 1 and line[0] == "member:")
     if not {"my_uuid:", "view_id:"} <= words.keys() or ["#vwend"] not in lines or words["my_uuid:"] not in members:
         return None
-    return Note(words["my_uuid:"], words["view_id:"], members)
+    return LastView(words["my_uuid:"], words["view_id:"], members)

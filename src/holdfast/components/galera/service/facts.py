@@ -1,50 +1,50 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What the programs know of their member: the file that the design wrote."""
+"""What the programs know of their member: the facts that the design wrote, and the files that they share."""
 
 import json
 import os
 import pwd
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import files
+from holdfast.host import files, records
+
+from .state import Restore
 
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
+SOCKET = "/run/mysqld/mysqld.sock"
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.
 COPIES = DATA / ".copies"
 # The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
-# So it stands for data that are not whole, here as well.
+# So it stands for incomplete data, here as well.
 UNFINISHED = ".sst"
-# Our `mariadb-backup` leaves it when all data of a state transfer have arrived.
+# Our `mariadb-backup` leaves it when all data of an SST have arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
-# Whom a person has given up, for the start that is waiting now.
+# Galera's record of the last primary component.
+LAST_VIEW = DATA / "gvwstate.dat"
 FORCED = Path("/run/mysqld/forced.json")
-# Of the restore that was begun here last; root writes it, and everybody may read it.
-RESTORE = "/var/lib/galera-archive/restore.json"
-# For which restore this member, the last writer, has handed its log over.
-HANDED_OVER = "/var/lib/galera-archive/handed-over.json"
-# The histories that restores which began here have ended.
-ENDED = "/var/lib/galera-archive/ended.json"
+# The journal of the last restore that began here. Root writes these three, and everybody may read them.
+RESTORE = Path("/var/lib/galera-archive/restore.json")
+# The `Restore` for which this member, as the last writer, has archived all its binlog.
+ARCHIVED = Path("/var/lib/galera-archive/handed-over.json")
+ENDED = Path("/var/lib/galera-archive/ended.json")
 # When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
-# second is there. How far root is with them; and what the next apply tells of it.
-SEED = "seed"
+# second is there. Then the progress of the restore, and what the next apply says of it.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
-SEED_NOTE, SEEDED = "/run/galera-seed/note.json", Path("/var/lib/galera-archive/seeded")
+SEED_NOTE, SEEDED = Path("/run/galera-seed/note.json"), Path("/var/lib/galera-archive/seeded")
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
     """``own``: this host's name. ``members``: name → address of all members with data, in the order of the design.
 
-    ``port``: where clients come; ``status_port``: where members tell how they are. ``tls``: the folder of the
-    certificates. ``starting``: the file in which a member that has not started yet tells its position.
-    ``leaving``: the file of a writer that is about to hand over, with the moment until which it holds.
-    ``seen``: the file that remembers who was in the cluster, and until when. ``ended``: the file with the histories
-    that a restore elsewhere has ended. ``accounts``: who has a database. ``parameters``: the file with variables that
-    a running server takes.
-    ``domain``: of the numbers that all members give a transaction. ``store``: the program that keeps backups, "" for
+    ``port``: for clients; ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
+    ``starting``: the `MemberState` of a member whose server does not answer yet. ``leaving``, ``seen``, ``ended``:
+    the files of `Leaving`, of `Seen`, and of what restores elsewhere have `Ended`. ``accounts``: user → passwords.
+    ``parameters``: the file with the variables that a reload sets.
+    ``domain``: the cluster's GTID domain. ``store``: the program that keeps backups, "" for
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
     whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
     """
@@ -54,12 +54,12 @@ class Facts:
     port: int
     status_port: int
     tls: str
-    starting: str
-    leaving: str
-    seen: str
-    ended: str
-    accounts: str
-    parameters: str
+    starting: Path
+    leaving: Path
+    seen: Path
+    ended: Path
+    accounts: Path
+    parameters: Path
     domain: int
     store: str
     places: list[str]
@@ -73,13 +73,42 @@ class Facts:
         return tuple(name for name in self.members if name != self.own)
 
 
+@dataclass(frozen=True, slots=True)
+class Leaving:
+    """A switchover drains this member, until this time at the latest (monotonic)."""
+
+    until_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """Who is in the cluster, and when each member was there ``last`` (Unix time)."""
+
+    members: tuple[str, ...] = ()
+    last: dict[str, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Forced:
+    """The members that a person has declared lost, for the start that is waiting now."""
+
+    without: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """The histories that restores have ended."""
+
+    ended: frozenset[str] = frozenset()
+
+
 def facts_for_root(path: str) -> Facts:
-    """Read the file of facts, for programs that open the store of backups. Raises OSError, ValueError."""
-    return Facts(**json.loads(Path(path).read_text()))
+    """Read the facts, for programs that open the backup repositories. Raises OSError, Malformed."""
+    return records.read(Facts, Path(path))
 
 
 def read_facts(path: str) -> Facts:
-    """Read the file of facts, and go on as the server's own user. Raises OSError, ValueError."""
+    """Read the facts, and go on as the server's own user. Raises OSError, Malformed."""
     facts = facts_for_root(path)
     if os.geteuid() == 0:
         # The folders that the server may write to are no place for root.
@@ -90,18 +119,19 @@ def read_facts(path: str) -> Facts:
     return facts
 
 
+def last_restore() -> Restore:
+    """Return the last restore that began on this host."""
+    return records.read_or(Restore, RESTORE, Restore())
+
+
 def ended_here(facts: Facts) -> frozenset[str]:
-    """Return the histories that a restore has ended, as far as it is known here."""
-    return frozenset((*read_json(facts.ended).get("ended", ()), *read_json(ENDED).get("ended", ())))
+    """Return the histories that a restore has ended, as far as this host knows."""
+    return records.read_or(Ended, facts.ended, Ended()).ended | records.read_or(Ended, ENDED, Ended()).ended
 
 
 def read_json(path: str) -> dict[str, Any]:
     """Return the object that a file holds; an empty one when it is not there or not whole."""
-    try:
-        found = json.loads(Path(path).read_text())
-    except (OSError, ValueError):
-        return {}
-    return found if isinstance(found, dict) else {}
+    return records.read_or(dict[str, Any], Path(path), {})
 
 
 def write_json(path: str, data: dict[str, Any]) -> None:

@@ -1,40 +1,41 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Start a cluster without members that are gone for good: galera-tool force FACTS [HOST…]
+"""Bootstrap a cluster without members that are lost for good: galera-tool force FACTS [HOST…]
 
-Without a host it only says what would be lost. Who is named gets a copy of the others' data when it comes back.
+Without a host it only says what would be lost. A named host gets a full state transfer if it ever comes back.
 """
 
 import sys
 import time
 from datetime import UTC, datetime
 
+from holdfast.host import records
+
 from .decision import READY
-from .facts import FORCED, Facts, read_facts, read_json, write_json
+from .facts import FORCED, Facts, Forced, Seen, read_facts
 from .peers import states
 
 
 def main(facts: Facts, gone: list[str]) -> None:
-    """Say what would be lost, and do it when those are named who are missing."""
+    """Say what would be lost, and go ahead if ``gone`` names exactly the missing members."""
     found = states(facts, facts.members)
     missing = [name for name in facts.members if name not in found]
     for name, state in found.items():
-        print(f"{name} {state['phase']}: position {state.get('position', 'unknown')}")
-    if found.get(facts.own, {}).get("phase") != READY:
+        print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
+    if facts.own not in found or found[facts.own].phase != READY:
         sys.exit("this member does not wait for others: there is nothing to force")
     if not missing:
         sys.exit("every member answers: there is nothing to force")
-    last = read_json(facts.seen).get("last", {})
+    last = records.read_or(Seen, facts.seen, Seen()).last
     for name in missing:
         print(cost(name, last))
     if sorted(gone) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
-    write_json(str(FORCED), {"without": missing})
+    records.write(FORCED, Forced(frozenset(missing)))
     time.sleep(2)
-    them = ", ".join(missing)
+    print("the remaining member with the newest data bootstraps the cluster.")
     print(
-        f"the newest member that is left starts the cluster. Switch {them} on only while it runs: then the old data"
+        f"Start {', '.join(missing)} only while that cluster runs. Otherwise the old data could come back into use."
     )
-    print("there are replaced by its own. Without it they would go on with them")
 
 
 def cost(name: str, last: dict[str, float]) -> str:

@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from .state import RecoveryTarget
+
 
 class NoBackupError(Exception):
     """Nothing leads to that moment; the message says why."""
@@ -36,22 +38,6 @@ class Kept:
     after: int
     upto: int = 0
     made: float = 0
-
-
-@dataclass(frozen=True, slots=True)
-class RecoveryTarget:
-    """Where to go: the end of a history, the last transaction before a number, or what began before a time.
-
-    ``at``: when that was or is, 0 for the end.
-    """
-
-    history: str
-    at: float = 0
-    before: int = 0
-
-    def wants(self, number: int, began: float) -> bool:
-        """Tell whether a transaction belongs to it."""
-        return number < self.before if self.before else began < self.at if self.at else True
 
 
 def read_kept(answers: Iterable[Mapping[str, Any]]) -> tuple[Kept, ...]:

@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What a server tells of itself as figures, in the language of Prometheus. Pure.
+"""A server's metrics, in the text format of Prometheus. Pure.
 
 Those that MariaDB counts have the names that its usual exporter gives them, so ready-made charts understand them.
 """
@@ -30,7 +30,7 @@ _COUNTED = (
 )
 _NAMES = ", ".join(f"'{name}'" for name in _COUNTED)
 # Each row of the answer is a line of the page.
-QUESTION = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
+QUERY = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', VARIABLE_VALUE)
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_NAMES})
     UNION ALL SELECT CONCAT('mysql_global_variables_max_connections ', @@max_connections)
     UNION ALL SELECT CONCAT('galera_longest_transaction_seconds ',
@@ -39,6 +39,6 @@ QUESTION = f"""SELECT CONCAT('mysql_global_status_', LOWER(VARIABLE_NAME), ' ', 
 
 
 def page(lines: Iterable[str], *, serves: bool, writes: bool) -> str:
-    """Return the whole page. ``lines``: the answer to the question, none from a server that gives none."""
+    """Return the whole page. ``lines``: the rows of `QUERY`; none if the server does not answer."""
     own = (f"galera_serves {serves:d}", f"galera_writer {writes:d}")
     return "\n".join((*own, *lines))

@@ -1,72 +1,73 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Which moment a restore goes back to: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
+"""Find the recovery target of a restore: galera-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints notes as JSON: first that of a restore that was begun with the same words, then that of a new one.
+Prints a JSON list of `state.Restore`: first one that was begun with the same words, then a new one.
 """
 
 import json
 import sys
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
 
-from .facts import SEED, Facts, facts_for_root
+from holdfast.host.errors import Failed
+
+from .facts import Facts, facts_for_root
 from .kept import NoBackupError, history_at
 from .peers import states
-from .store import Failed, ask, everything
-
-PREPARED, DONE = "prepared", "done"
-Note = dict[str, Any]
+from .state import DONE, PREPARED, SEED, RecoveryTarget, Restore, sparse
+from .store import ask, everything
 
 
-def choices(facts: Facts, wanted: str) -> list[Note]:
-    """Return what can be gone back to, given the restores that were begun. Raises Failed, NoBackupError."""
-    found = states(facts, facts.members)
-    begun = [each["restore"] for each in found.values() if "restore" in each]
-    last: Note = max(begun, key=lambda each: float(each["since"]), default={})
-    history = next((each["cluster"] for each in found.values() if each.get("role")), "")
-    if last and last["phase"] != DONE:
+def choices(facts: Facts, wanted: str) -> list[Restore]:
+    """Return the restores that can run now, given those that were begun. Raises Failed, NoBackupError."""
+    found = states(facts, facts.members).values()
+    begun = [each.restore for each in found if each.restore]
+    last = max(begun, key=lambda each: float(each.since), default=Restore())
+    history = next((each.cluster for each in found if each.role), "")
+    if last.phase not in ("", DONE):
         if wanted == "undo":
-            return [last | {"given_up": True}]
-        if last["wanted"] == wanted:
+            return [replace(last, given_up=True)]
+        if last.wanted == wanted:
             return [last]
-        if last["phase"] != PREPARED:
-            raise Failed(f"a restore has not ended ({last['wanted']}): give that again, or give it up with --undo")
-        # Nobody has stopped for it yet; its data make room for others on the same host.
-        return [note(facts, wanted, last.get("past", {}), history) | {"host": last["host"]}]
-    if last.get("wanted") != wanted:
-        return [note(facts, wanted, last, history)]
+        if last.phase != PREPARED:
+            raise Failed(f"a restore is unfinished ({last.wanted}): run it again, or roll it back with --undo")
+        # No member has stopped for it yet. Its copy makes room for the new one, on the same host.
+        return [replace(planned(facts, wanted, last.past or Restore(), history), host=last.host)]
+    if last.wanted != wanted:
+        return [planned(facts, wanted, last, history)]
     try:
-        return [last, note(facts, wanted, last, history)]
+        return [last, planned(facts, wanted, last, history)]
     except (Failed, NoBackupError):
         # What was begun can go on without a new one.
         return [last]
 
 
-def note(facts: Facts, wanted: str, last: Note, history: str) -> Note:
-    """Return the note of a restore; ``history``: the one that it leaves. Raises Failed, NoBackupError."""
-    found: Note = {"wanted": wanted, "since": str(time.time()), "left": history, "what": "", "phase": ""}
+def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
+    """Return a new restore; ``history``: the one that it ends. Raises Failed, NoBackupError."""
+    new = Restore(wanted, since=str(time.time()), left=history)
     if wanted == "latest":
-        return found | {"at": 0, "goal": {"history": history}}
+        return replace(new, goal=RecoveryTarget(history))
     if wanted == "undo":
-        if not last or last["wanted"] == SEED:
+        if not last.until or last.wanted == SEED:
             raise Failed("nothing was restored here yet, so there is nothing to undo")
-        return found | {"at": float(last["until"]), "goal": {"history": last["left"]}}
+        return replace(new, at=float(last.until), goal=RecoveryTarget(last.left))
     if wanted == "before-drop":
         drop = ask("binlog_files", "drop")
         if not drop:
-            raise Failed("the log that is still here has no dropped table or database: give the moment with --to")
-        goal = {"history": history, "at": drop["at"], "before": drop["before"]}
-        return found | {"at": drop["at"], "what": drop["what"], "goal": goal}
+            raise Failed("the binlog on this host has no dropped table or database: give the time with --to")
+        return replace(
+            new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
+        )
     at = datetime.fromisoformat(wanted).astimezone(UTC).timestamp()
-    return found | {"at": at, "goal": {"history": history_at(everything(facts)[0], at), "at": at}}
+    return replace(new, at=at, goal=RecoveryTarget(history_at(everything(facts)[0], at), at))
 
 
 if __name__ == "__main__":
     facts = facts_for_root(sys.argv[1])
     if not facts.store:
-        sys.exit("nobody keeps backups of this database: add backup: {} under layers, and apply")
+        sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
-        print(json.dumps(choices(facts, sys.argv[2])))
+        print(json.dumps([sparse(each) for each in choices(facts, sys.argv[2])]))
     except (Failed, NoBackupError) as error:
         sys.exit(str(error))

@@ -1,13 +1,17 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Let the running server read its certificates and parameters anew: galera-tool reload FACTS"""
+"""Have the running server reload its certificates and parameters: galera-tool reload FACTS"""
 
 import sys
 from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 
-from .facts import read_facts
-from .session import Session, SilentError, StatementError, quoted
+from holdfast.host.errors import Failed
 
+from .facts import read_facts
+from .session import Disconnected, Session, quoted
+
+TIMEOUT_S = 10.0
 _CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
 # Those that the file gave at the start or a reload; and those that a person has changed, which go back.
 # Not those that Galera and `site.py` set.
@@ -24,19 +28,18 @@ def changes(text: str, given: Iterable[str]) -> tuple[str, ...]:
     return tuple(f"SET GLOBAL {each}" for each in (*gone, *lines))
 
 
-def main(path: str) -> None:
-    """Change what has changed. Raises SystemExit with the words of a server that refuses."""
-    session = Session()
+def main(session: Session, path: Path) -> None:
+    """Set what has changed. Raises SystemExit if the server refuses or times out: it still has the old values."""
     try:
-        given = session.ask(_GIVEN.format(quoted(path)), timeout_s=10.0)
-        for statement in (*_CERTIFICATES, *changes(Path(path).read_text(), given)):
-            session.ask(statement, timeout_s=10.0)
-    except SilentError as error:
-        # One that has not started yet reads them then.
-        print(error)
-    except StatementError as error:
-        sys.exit(str(error))
+        given = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
+        for statement in (*_CERTIFICATES, *changes(path.read_text(), given)):
+            session.query(statement, TIMEOUT_S)
+    except Disconnected as error:
+        print(f"{error}; it reads its files when it starts")
+    except Failed as error:
+        sys.exit(f"the reload failed: {error}")
 
 
 if __name__ == "__main__":
-    main(read_facts(sys.argv[1]).parameters)
+    with closing(Session()) as own:
+        main(own, read_facts(sys.argv[1]).parameters)

@@ -7,10 +7,11 @@ that is cut off can neither change it nor serve. So no two of them ever agree on
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+
+from .state import MemberState
 
 WRITER, REPLICA = "writer", "replica"
-# States of a member (`wsrep_local_state`): it gives a copy to another one, or has all changes.
+# States of a member (`wsrep_local_state`): it gives a state transfer, or has all changes.
 DONOR, SYNCED = 2, 4
 
 
@@ -47,11 +48,11 @@ def server_status(status: Mapping[str, str], members: Sequence[str], writer: str
     )
 
 
-def role_of(own: str, view: ServerStatus) -> str:
+def role_of(own: str, server: ServerStatus) -> str:
     """Return the role of a member, "" when clients may not be sent to it."""
-    if not view.serves:
+    if not server.serves:
         return ""
-    return WRITER if view.writer == own and not view.read_only else REPLICA
+    return WRITER if server.writer == own and not server.read_only else REPLICA
 
 
 def archivist(members: Sequence[str], writer: str) -> str:
@@ -59,15 +60,15 @@ def archivist(members: Sequence[str], writer: str) -> str:
     return max(members, key=lambda name: (name != writer, members.index(name)), default="")
 
 
-def should_claim(view: ServerStatus) -> bool:
+def should_claim(server: ServerStatus) -> bool:
     """Tell whether a member asks to become the writer: that one has left. The first to be heard is the next."""
-    return view.serves and view.writer not in view.members
+    return server.serves and server.writer not in server.members
 
 
-def is_left_out(own: str, others: Iterable[Mapping[str, Any]]) -> bool:
+def is_left_out(own: str, others: Iterable[MemberState]) -> bool:
     """Tell whether the others serve in a cluster without this member. ``others``: what they tell of themselves.
 
     The member itself cannot tell: one whose transfer has failed for good looks like one that is still catching up.
     """
-    clusters = [state["members"] for state in others if state.get("role")]
+    clusters = [state.members for state in others if state.role]
     return bool(clusters) and not any(own in members for members in clusters)

@@ -1,44 +1,46 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Run the server: galera-tool run FACTS
 
-It finds out how new this host's data are, waits until the cluster runs or this member may start it, and becomes the
-server then. A database with backups never starts empty unless `seed.py`, or a person, says that it is a new one.
+It recovers this host's position, waits until the cluster runs or this member may bootstrap it, and then becomes the
+server. A database with backups never starts empty unless `seed.py`, or a person, says that it is a new one.
 """
 
 import os
 import re
-import subprocess
 import sys
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import NoReturn
 
-from holdfast.host import files
+from holdfast.host import commands, files, records
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.waiting import FOREVER, polls
 
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_note
+from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_last_view
 from .facts import (
     DATA,
     EMPTY,
     FORCED,
+    LAST_VIEW,
     RECEIVED,
-    RESTORE,
-    SEED,
     SEED_NOTE,
     SEED_WANTED,
     UNFINISHED,
+    Ended,
     Facts,
+    Forced,
     ended_here,
+    last_restore,
     read_facts,
-    read_json,
-    write_json,
 )
-from .peers import answer_of, state_from, states
-from .roles import WRITER
+from .peers import states
+from .roles import REPLICA
+from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
 
 SERVER = "/usr/sbin/mariadbd"
 BOOTSTRAP = "--wsrep-new-cluster"
-NOTE = DATA / "gvwstate.dat"
 # The script of an SST finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
 SST_PROGRAMS = "/usr/local/lib/holdfast/galera-sst"
 # As Debian does when the package is installed.
@@ -50,85 +52,94 @@ INSTALL = (
     "--disable-log-bin",
     "--skip-test-db",
 )
-PAUSE_S = 0.5
-# Phases of a restore in which this host has its data.
-HAS_DATA = ("restored", "done")
-RETRY_S = 10.0
-# Who ends sooner than this after a start has not got into the cluster; so often in a row it says so.
+# InnoDB's crash recovery grows with the data.
+INSTALL_TIMEOUT_S, RECOVERY_TIMEOUT_S = 3600.0, 86400.0
+POLL_S, RETRY_S = 0.5, 10.0
+# A server that ends this soon after its start has not joined the cluster. After so many in a row `status` says so.
 SOON_S, TOO_OFTEN = 60.0, 3
-# A sentence that does not change is said again after this time.
+# A message that does not change is repeated after this time.
 REMIND_S = 60.0
 
 
 def main(facts: Facts) -> None:
-    """Become the server, with the options that the decision asks for."""
-    failed = failed_starts(read_json(facts.starting), time.monotonic())
-    write_json(facts.starting, {"phase": BUSY, "why": starting_words(failed)})
+    """Become the server, with the options that the decision asks for. Raises Failed, OSError."""
+    failed = failed_starts(records.read_or(MemberState, facts.starting, MemberState()), time.monotonic())
+    starting = MemberState(BUSY, why=starting_words(failed))
+    publish(facts, starting)
     # What was said for an earlier start does not hold for this one.
     for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED):
         path.unlink(missing_ok=True)
-    wait_for_data(facts)
+    wait_for_restore(facts)
     make_whole(DATA)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
-    if cluster in ended and is_restored(cluster, read_json(RESTORE)):
+    if cluster in ended and is_restored(cluster, restore := last_restore()):
         # These data go on as a cluster of their own, which gets its name when it starts.
-        cluster, begin = f"restored {read_json(RESTORE)['since']}", f"{NO_CLUSTER}:-1"
+        cluster, begin = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
-    note = read_note(NOTE.read_text()) if NOTE.exists() else None
-    options = wait_for_turn(facts, Answer(READY, cluster, position, note, ended=ended))
-    # Galera would start a cluster by itself from this file. There is one way to start one, and that is `decision.py`.
-    NOTE.unlink(missing_ok=True)
-    note_of_start = {"phase": BUSY, "why": starting_words(failed), "failed": failed, "begun_s": time.monotonic()}
+    last_view = read_last_view(LAST_VIEW.read_text()) if LAST_VIEW.exists() else None
+    options = wait_for_turn(facts, Answer(READY, cluster, position, last_view, ended=ended))
+    # Galera would bootstrap by itself from this file. There is one way to do that, and it is `decision.py`.
+    LAST_VIEW.unlink(missing_ok=True)
     # A joiner writes its pid file only after the state transfer.
-    write_json(facts.starting, note_of_start | ({} if BOOTSTRAP in options else {"joiner_pid": os.getpid()}))
+    joiner_pid = None if BOOTSTRAP in options else os.getpid()
+    publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["PATH"] = f"{SST_PROGRAMS}:{os.environ['PATH']}"
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
 
 
-def is_restored(cluster: str, note: dict[str, Any]) -> bool:
+def publish(facts: Facts, state: MemberState) -> None:
+    """Have `status.py` give this state until the server answers."""
+    records.write(facts.starting, sparse(state))
+
+
+def is_restored(cluster: str, restore: Restore) -> bool:
     """Tell whether data of a cluster are those that the last restore on this host has put in place.
 
-    Its note stays. A later restore on another host ends the cluster that came of it, whose data are then only old.
+    Its journal stays. A later restore on another host ends the cluster that came of it, whose data are then only old.
     """
-    return note.get("phase") in HAS_DATA and cluster == note["goal"]["history"]
+    return restore.phase in (RESTORED, DONE) and cluster == restore.goal.history
 
 
-def wait_for_data(facts: Facts) -> None:
-    """Wait while this member gets the data of an earlier moment; the others wait for it."""
-    while (note := read_json(RESTORE)).get("phase") == RESTORES:
-        if note["wanted"] == SEED:
+def wait_for_restore(facts: Facts) -> None:
+    """Wait while this member restores a backup. Only the operator knows how long that may take."""
+    for _ in polls(FOREVER, POLL_S):
+        if (restore := last_restore()).phase != RESTORES:
+            return
+        if restore.wanted == SEED:
             # No operator may be there to go on with it after a power cut.
             SEED_WANTED.touch()
-        write_json(facts.starting, {"phase": RESTORES, "why": "gets the data of an earlier moment"})
-        time.sleep(PAUSE_S)
+        publish(facts, MemberState(RESTORES, why="is restoring a backup"))
 
 
-def failed_starts(former: dict[str, Any], now_s: float) -> int:
-    """Return how many starts in a row have failed. ``former``: what was noted of the last one."""
-    return int(former.get("failed", 0)) + 1 if now_s - former.get("begun_s", -SOON_S) < SOON_S else 0
+def failed_starts(former: MemberState, now_s: float) -> int:
+    """Return how many starts in a row have failed. ``former``: what the last one has published."""
+    return former.failed + 1 if former.begun_s is not None and now_s - former.begun_s < SOON_S else 0
 
 
 def starting_words(failed: int) -> str:
-    """Say what a server is at, which has no answers yet."""
+    """Say what a server is doing that does not answer yet."""
     if failed < TOO_OFTEN:
         return "starts, and gets what it lacks from the others"
-    return f"ends soon after each start, {failed} times in a row now"
+    return f"exits soon after each start, {failed} times in a row now"
 
 
 def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
-    """Give a member with half of its data, or none, an empty database until it gets a copy. Raises OSError."""
+    """Give a member with incomplete data, or none, an empty database until its SST. Raises OSError, TimedOut."""
     mark = data / UNFINISHED
     # After a boot another process may have that number, and no transfer would begin until it has ended.
     (data / "wsrep_sst.pid").unlink(missing_ok=True)
     if mark.exists() or is_half_installed(data):
-        print("a copy or the installation of the data was cut off: what came of it is removed", flush=True)
+        print("a state transfer or the installation was interrupted: removing the incomplete data", flush=True)
         for path in data.iterdir():
             if not path.name.startswith(".") and path.name != "lost+found":
                 files.remove(path)
     if not (data / "ibdata1").exists():
         files.make_folder(mark, 0o700)
-        subprocess.run(install, check=False)
+        installed = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
+        # Any other failure shows in `recovered`, in the server's own words.
+        if installed.timed_out:
+            raise TimedOut(installed.failure)
         files.flush(data)
         files.remove(mark)
 
@@ -143,11 +154,11 @@ def is_half_installed(data: Path) -> bool:
 
 
 def recovered() -> tuple[str, int]:
-    """Return the cluster and the position of the data on this host, after a crash too. Raises OSError."""
-    done = subprocess.run([SERVER, "--wsrep-recover", "--disable-log-error"], capture_output=True, text=True)
+    """Return the cluster and the position of the data on this host, after a crash too. Raises Failed."""
+    done = commands.run((SERVER, "--wsrep-recover", "--disable-log-error"), RECOVERY_TIMEOUT_S)
     found = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", done.stderr)
-    if done.returncode or not found:
-        raise OSError(f"the data cannot be read: {complaint(done.stderr)}")
+    if not done.ok or not found:
+        raise Failed(f"the data cannot be read: {complaint(done.stderr)}")
     return found[1], int(found[2])
 
 
@@ -159,57 +170,56 @@ def complaint(text: str) -> str:
 
 
 def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
-    """Wait until the cluster runs or is to be started here; return the options for that."""
+    """Wait until the cluster runs or this member is to bootstrap it; return the server's options for that."""
     said, said_s = "", 0.0
-    while True:
-        without = frozenset(read_json(str(FORCED)).get("without", ()))
+    # A missing member may have the newest data, so only a person may end this wait.
+    for _ in polls(FOREVER, POLL_S):
+        own = replace(own, without=records.read_or(Forced, FORCED, Forced()).without)
         found = states(facts, facts.others)
-        answers = {name: answer_of(state) for name, state in found.items()}
-        answers[facts.own] = own = replace(own, without=without)
-        decision = decide(facts.own, facts.members, answers)
-        seeding = {}
+        answers = {name: state.answer for name, state in found.items()} | {facts.own: own}
+        decision, seed = decide(facts.own, facts.members, answers), None
         if decision.act == "start" and own.is_empty and facts.store and not EMPTY.exists():
             SEED_WANTED.touch()
-            seeding = {SEED: read_json(SEED_NOTE)}
-            decision = Decision("wait", seed_words(seeding[SEED], facts.own))
+            seed = records.read_or(Seeding, SEED_NOTE, Seeding())
+            decision = Decision("wait", seed_words(seed, facts.own))
         else:
             SEED_WANTED.unlink(missing_ok=True)
         if decision.why != said or time.monotonic() - said_s > REMIND_S:
             print(f"{decision.act}: {decision.why}", flush=True)
             said, said_s = decision.why, time.monotonic()
-        if decision.act == "join":
-            # It is sure now that the cluster goes on with the restored data.
-            running = [each for each in answers.values() if each.phase == RUNS]
-            write_json(facts.ended, {"ended": sorted(own.ended | ended_by(running))})
-            return donors(found)
-        if decision.act == "start":
-            # The person may have said it on another host.
-            forced = any(each.without for each in answers.values())
-            allow_start(anew=forced)
-            return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
-        write_json(facts.starting, state_from(replace(own, why=decision.why)) | seeding)
-        time.sleep(PAUSE_S)
+        if decision.act != "wait":
+            break
+        publish(facts, state_from(replace(own, why=decision.why), seed))
+    if decision.act == "join":
+        # It is sure now that the cluster goes on with the restored data.
+        running = [each for each in answers.values() if each.phase == RUNS]
+        records.write(facts.ended, Ended(own.ended | ended_by(running)))
+        return donors(found)
+    # The person may have forced it on another host.
+    forced = any(each.without for each in answers.values())
+    allow_bootstrap(anew=forced)
+    return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
 
 
-def seed_words(note: dict[str, Any], host: str) -> str:
-    """Say what a member waits for that is to start a cluster without data. ``note``: that of `seed.py`."""
-    if "failed" in note:
+def seed_words(seed: Seeding, host: str) -> str:
+    """Say what a member waits for that is to bootstrap a cluster without data."""
+    if seed.failed is not None:
         way = f"to give its backups up and start empty, run this on {host}: touch {EMPTY}"
-        return f"the database has no data yet: {note['failed']}; {way}"
-    return f"restores {note['restores']}" if note else "has no data, and asks whether there are backups"
+        return f"the database has no data yet: {seed.failed}; {way}"
+    return f"restores {seed.restores}" if seed.restores else "has no data, and looks for backups"
 
 
-def donors(found: dict[str, dict[str, object]]) -> list[str]:
-    """Prefer as donors those that take no writes; the comma at the end allows any other."""
-    free = [name for name, state in found.items() if state.get("role") not in ("", None, WRITER)]
+def donors(found: Mapping[str, MemberState]) -> list[str]:
+    """Prefer replicas as donors; the comma at the end allows any other."""
+    free = [name for name, state in found.items() if state.role == REPLICA]
     return [f"--wsrep-sst-donor={','.join(free)},"] if free else []
 
 
-def allow_start(*, anew: bool) -> None:
-    """Let Galera start a cluster where it was not the last to stop: who is newest was found out better.
+def allow_bootstrap(*, anew: bool) -> None:
+    """Let Galera bootstrap on a member that was not the last to stop: `decision.py` knows better who is newest.
 
-    ``anew``: with another name. Who was given up may have changes with the numbers of those to come, and would join
-    as if it had the same data.
+    ``anew``: under another cluster UUID. A lost member may have changes with the numbers of those to come, and would
+    join as if it had the same data.
     """
     path = DATA / "grastate.dat"
     if path.exists():
@@ -219,7 +229,7 @@ def allow_start(*, anew: bool) -> None:
 
 def give_up(facts: Facts, why: str) -> NoReturn:
     """Let everybody read why this member cannot start, before it is tried again."""
-    write_json(facts.starting, {"phase": BUSY, "why": f"cannot start: {why}"})
+    publish(facts, MemberState(BUSY, why=f"cannot start: {why}"))
     print(why, flush=True)
     time.sleep(RETRY_S)
     sys.exit(1)
@@ -229,5 +239,5 @@ if __name__ == "__main__":
     own = read_facts(sys.argv[1])
     try:
         main(own)
-    except OSError as error:
+    except (Failed, OSError) as error:
         give_up(own, str(error))

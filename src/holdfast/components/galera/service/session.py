@@ -1,106 +1,102 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""An open session on this host's server, through Debian's own client: a new one for every question costs too much."""
+"""A session on this host's server, through its socket. The server knows us by our system user."""
 
 import os
-import re
-import select
-import subprocess
-import time
+import pwd
+from typing import Any
 
-CLIENT = (
-    "/usr/bin/mariadb",
-    "--no-defaults",
-    "--socket=/run/mysqld/mysqld.sock",
-    # A socket needs none, and a server whose certificate has expired must be told to read the new one.
-    "--skip-ssl",
-    "--batch",
-    "--raw",
-    "--skip-column-names",
-    "--unbuffered",
-    "--skip-reconnect",
-    "--force",
-)
+import pymysql  # type: ignore[import-untyped]
+
+from holdfast.host.errors import Failed, TimedOut
+
+from .facts import SOCKET
+
 # A member that is cut off answers, too; and no parameter of the cluster file changes what is meant here.
 _OPENING = (
     "SET SESSION wsrep_dirty_reads = ON, autocommit = ON, sql_mode = '', time_zone = 'SYSTEM', max_statement_time = 0"
 )
-# Of errors that end a session: the server is gone, or was not there.
-_LOST = re.compile(rb"^ERROR (20\d\d|1927|1053|1152) .*\n", re.MULTILINE)
+# Errors that end a session: the client's own, and a server that shuts down or has killed it.
+_LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
+# No such table, no such database.
+MISSING = (1146, 1049)
 
 
-class SilentError(Exception):
-    """The server gave no answer; the message says why."""
+class Disconnected(Failed):
+    """The session has ended without an answer."""
 
 
-class StatementError(Exception):
-    """The server refused a statement; the message is its own."""
+class NotRunning(Disconnected):
+    """Nothing listens on the server's socket."""
+
+
+class SqlError(Failed):
+    """The server has refused a statement or the login; ``code`` is its error number."""
+
+    def __init__(self, code: int, message: str) -> None:
+        super().__init__(f"ERROR {code}: {message}")
+        self.code = code
 
 
 class Session:
-    """One session; it is opened when it is needed."""
+    """One session, which is opened when it is needed, and again after it was lost."""
 
-    def __init__(self) -> None:
-        self._client: subprocess.Popen[bytes] | None = None
-        self._number = 0
+    def __init__(self, socket: str = SOCKET) -> None:
+        self._socket = socket
+        self._connection: Any = None
 
-    def ask(self, statement: str, timeout_s: float = 2.5) -> list[str]:
-        """Return the rows of an answer. Raises SilentError, StatementError."""
-        client = self._client or self._open(timeout_s)
-        self._number += 1
-        mark = f"end {self._number}"
-        lines = self._exchange(client, f"{statement};\nSELECT '{mark}';\n", mark, timeout_s)
-        errors = [line for line in lines if line.startswith("ERROR ")]
-        if errors:
-            raise StatementError(errors[0])
-        return lines
-
-    def _open(self, timeout_s: float) -> "subprocess.Popen[bytes]":
-        self._client = subprocess.Popen(
-            CLIENT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0
-        )
-        client = self._client
-        self._exchange(client, f"{_OPENING};\nSELECT 'open';\n", "open", timeout_s)
-        return client
-
-    def _exchange(self, client: "subprocess.Popen[bytes]", text: str, mark: str, timeout_s: float) -> list[str]:
-        assert client.stdin
-        assert client.stdout
-        end, said = time.monotonic() + timeout_s, b""
+    def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
+        """Run one statement, and return its first column without NULLs. Raises TimedOut, Disconnected, SqlError."""
         try:
-            client.stdin.write(text.encode())
-            while not said.endswith(f"{mark}\n".encode()):
-                left_s = end - time.monotonic()
-                if left_s <= 0 or not select.select([client.stdout], [], [], left_s)[0]:
-                    raise TimeoutError(f"no answer within {timeout_s:g} s")
-                piece = os.read(client.stdout.fileno(), 65536)
-                if not piece:
-                    raise SilentError(said.decode(errors="replace").strip() or "the session ended")
-                said += piece
-                # The mark will not come then.
-                if lost := _LOST.search(said):
-                    raise SilentError(lost[0].decode(errors="replace").strip())
-        except (OSError, SilentError) as error:
-            self.close()
-            raise SilentError(str(error)) from error
-        return said.decode(errors="replace").splitlines()[:-1]
+            self._connection = self._connection or self._connect(timeout_s)
+            # PyMySQL has no public way to give each statement its own timeout.
+            self._connection._read_timeout = self._connection._write_timeout = timeout_s
+            cursor = self._connection.cursor()
+            cursor.execute(statement)
+        except pymysql.Error as error:
+            failure = _failure(error, timeout_s)
+            if not isinstance(failure, SqlError):
+                self.close()
+            raise failure from error
+        return [row[0].decode(errors="replace") for row in cursor.fetchall() if row[0] is not None]
+
+    def _connect(self, timeout_s: float) -> Any:
+        return pymysql.connect(
+            unix_socket=self._socket,
+            user=pwd.getpwuid(os.geteuid()).pw_name,
+            # A socket needs no TLS, and a server whose certificate has expired must be told to read the new one.
+            ssl_disabled=True,
+            init_command=_OPENING,
+            autocommit=None,
+            # Every value comes as bytes.
+            conv={},
+            use_unicode=False,
+            connect_timeout=timeout_s,
+            read_timeout=timeout_s,
+            write_timeout=timeout_s,
+        )
 
     def close(self) -> None:
-        """End the session; the next question opens another one."""
-        client, self._client = self._client, None
-        if client:
-            client.kill()
-            for stream in (client.stdin, client.stdout):
-                if stream:
-                    stream.close()
-            client.wait()
+        """End the session; the next statement opens another one."""
+        connection, self._connection = self._connection, None
+        if connection and connection.open:
+            connection.close()
+
+
+def _failure(error: Exception, timeout_s: float) -> Failed:
+    if isinstance(error.__context__, TimeoutError):
+        return TimedOut(f"no answer within {timeout_s:g} s")
+    if isinstance(error.__context__, FileNotFoundError | ConnectionRefusedError):
+        return NotRunning("the server does not run")
+    code, message = error.args if len(error.args) == 2 else (0, str(error))
+    return Disconnected(f"ERROR {code}: {message}") if code in _LOST else SqlError(code, message)
 
 
 def quoted(text: str) -> str:
-    """Return a text as it stands in a statement."""
+    """Return a text as an SQL literal."""
     return "'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
 def change_writer(session: Session, former: str, new: str) -> None:
-    """Give the writes to a member, if ``former`` still has them. Raises SilentError, StatementError."""
+    """Make a member the writer, if ``former`` still is. Raises Failed."""
     change = f"UPDATE holdfast.writer SET name = {quoted(new)} WHERE name = {quoted(former)}"  # noqa: S608
-    session.ask(change, timeout_s=10.0)
+    session.query(change, timeout_s=10.0)

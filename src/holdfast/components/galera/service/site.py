@@ -5,25 +5,29 @@ Every member keeps itself read-only unless its site may write, and reports to th
 ``holdfast.writer`` also takes the steps of `standby.py`.
 """
 
-import json
 import sys
 import time
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
 from uuid import uuid4
 
-from holdfast.host import errors, sites
+from holdfast.host import records, sites
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.site_state import Report, SiteView
 
 from . import replication
 from .accounts import REPLICATOR
-from .facts import COPIES, Facts, read_facts, read_json
-from .replication import LIMIT_S, Source, disconnect, link_of, logged
-from .session import Session, SilentError, StatementError, quoted
+from .facts import COPIES, Facts, read_facts
+from .replication import TIMEOUT_S, Source, disconnect, link_of, logged
+from .session import MISSING, Session, SqlError, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
-LOOK_S, BEAT_S, AGAIN_S = 0.25, 1.0, 2.0
+POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
 HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
-TROUBLE = (SilentError, StatementError, OSError, errors.Failed, ValueError, LookupError, TypeError, AttributeError)
+# The details in the other site's reports are untyped.
+TROUBLE = (Failed, OSError, ValueError, LookupError, TypeError)
 _CLUSTER = """SELECT JSON_ARRAY((SELECT name FROM holdfast.writer), (SELECT cluster_uuid FROM mysql.wsrep_cluster),
     JSON_ARRAYAGG(node_name)) FROM mysql.wsrep_cluster_members"""
 
@@ -46,13 +50,13 @@ class Member:
 
     def rows(self) -> tuple[Heartbeat, Lineage]:
         """Return what the database says of both sites."""
-        return Heartbeat(**json.loads(self._row(HEARTBEAT))), Lineage(**json.loads(self._row(LINEAGE)))
+        return records.parse(Heartbeat, self._row(HEARTBEAT)), records.parse(Lineage, self._row(LINEAGE))
 
     def _row(self, table: str) -> str:
         try:
-            return "".join(self.session.ask(f"SELECT value FROM {table}")) or "{}"  # noqa: S608
-        except StatementError as error:
-            if str(error).startswith(("ERROR 1146", "ERROR 1049")):
+            return "".join(self.session.query(f"SELECT value FROM {table}")) or "{}"  # noqa: S608
+        except SqlError as error:
+            if error.code in MISSING:
                 return "{}"
             raise
 
@@ -60,15 +64,15 @@ class Member:
         """Have a table with one row."""
         for statement in (
             f"CREATE TABLE IF NOT EXISTS {table} (number BIGINT PRIMARY KEY, value TEXT NOT NULL) ENGINE=InnoDB",
-            f"REPLACE INTO {table} VALUES (0, {quoted(json.dumps(asdict(value)))})",  # noqa: S608
+            f"REPLACE INTO {table} VALUES (0, {quoted(records.text(value))})",  # noqa: S608
         ):
-            self.session.ask(statement, LIMIT_S)
+            self.session.query(statement, TIMEOUT_S)
 
     def beat(self, last: Heartbeat, term: int, *, final: bool = False) -> None:
         """Write the next heartbeat. It changes the row's key, so a replica that skips or repeats one stops."""
         new = Heartbeat(last.number + 1, self.site, term, final, last.origin or uuid4().hex, time.time())
-        change = f"SET number = {new.number}, value = {quoted(json.dumps(asdict(new)))}"
-        self.session.ask(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", LIMIT_S)
+        change = f"SET number = {new.number}, value = {quoted(records.text(new))}"
+        self.session.query(f"UPDATE {HEARTBEAT} {change} WHERE number = {last.number}", TIMEOUT_S)
 
 
 def lead(member: Member, view: SiteView) -> None:
@@ -85,7 +89,7 @@ def lead(member: Member, view: SiteView) -> None:
         member.put(LINEAGE, Lineage(logged(member.session, member.facts.domain), beat.token))
         member.beat(beat, view.term.number)
         print("this site may write")
-    elif step is Step.BEAT and abs(time.time() - beat.at) > BEAT_S - LOOK_S:
+    elif step is Step.BEAT and abs(time.time() - beat.at) > BEAT_S - POLL_S:
         if lineage.source:
             disconnect(member.session)
             member.put(LINEAGE, replace(lineage, source=""))
@@ -139,13 +143,13 @@ def copy(member: Member, host: str, writer: Report) -> None:
     """Replace these data by those of a writer. They stay until the new ones are here, and then as a dump."""
     (beat, lineage), fetched = member.rows(), COPIES / "other-site.sql.gz"
     if beat.origin not in ("", writer.details["origin"]):
-        raise StatementError("the other site has another database, perhaps an empty one: these data stay as they are")
+        raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
     start = replication.fetch(member.source(host), fetched)
     disconnect(member.session)
     if beat.site and not lineage.copying:
         name = time.strftime("diverged-%Y%m%dT%H%M%SZ", time.gmtime()) if beat.site == member.site else "outdated"
         replication.dump(COPIES / f"{name}.sql.gz")
-        print(f"the data are copied anew; the old ones are in {COPIES}/{name}.sql.gz")
+        print(f"copying the other site's data; a dump of the old ones is in {COPIES}/{name}.sql.gz")
     # Dumps take long: this site may have been put in charge meanwhile.
     if sites.view().term.site != member.site:
         member.put(LINEAGE, Lineage(copying=True))
@@ -156,18 +160,29 @@ def copy(member: Member, host: str, writer: Report) -> None:
 
 def set_writable(session: Session, wanted: bool) -> None:
     """Let clients write, or not. The server first waits for commits that are under way."""
-    if session.ask("SELECT @@read_only + 0") == [str(int(wanted))]:
-        session.ask(f"SET GLOBAL read_only = {int(not wanted)}", LIMIT_S)
+    if session.query("SELECT @@read_only + 0") == [str(int(wanted))]:
+        session.query(f"SET GLOBAL read_only = {int(not wanted)}", TIMEOUT_S)
 
 
-def attend(member: Member) -> Report:
+def membership(session: Session) -> tuple[str | None, str, list[str]]:
+    """Return the writer, the cluster's UUID and its members, after catching up. Raises Failed without a quorum."""
+    session.query("SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1")
+    try:
+        (answer,) = session.query(_CLUSTER)
+    except SqlError:
+        # Else the next round could not even make this member read-only.
+        session.query("SET wsrep_sync_wait = 0")
+        raise
+    session.query("SET wsrep_sync_wait = 0")
+    return records.parse(tuple[str | None, str, list[str]], answer)
+
+
+def reconcile(member: Member) -> Report:
     """Take one step, and return how this member is then. Raises one of `TROUBLE`."""
     session, view = member.session, sites.view()
     if view.term.site != member.site:
         set_writable(session, False)
-    # A member without a majority refuses to answer.
-    (answer,) = session.ask(f"SET wsrep_dirty_reads = OFF, wsrep_sync_wait = 1; {_CLUSTER}; SET wsrep_sync_wait = 0")
-    writer, cluster, present = json.loads(answer)
+    writer, cluster, present = membership(session)
     if writer != member.facts.own:
         disconnect(session)
     elif view.in_charge:
@@ -186,19 +201,17 @@ def attend(member: Member) -> Report:
 
 
 def main(member: Member) -> None:
-    """Attend to this member for ever."""
+    """Reconcile this member until systemd stops this daemon; more slowly after a failure, which is logged once."""
     said = ""
-    while True:
+    for _ in polls(FOREVER, RETRY_S):
         try:
-            sites.report(member.layer, attend(member))
-            said = ""
+            for _ in polls(FOREVER, POLL_S):
+                sites.report(member.layer, reconcile(member))
+                said = ""
         except TROUBLE as error:
-            # The client counts its lines, and names the number in each error.
-            if said != str(error).rpartition(": ")[2]:
-                said = str(error).rpartition(": ")[2]
-                print(error)
-        time.sleep(AGAIN_S if said else LOOK_S)
+            if said != str(error):
+                print(said := str(error))
 
 
 if __name__ == "__main__":
-    main(Member(read_facts(sys.argv[1]), Session(), **read_json(sys.argv[2])))
+    main(Member(read_facts(sys.argv[1]), Session(), **records.read(dict[str, Any], Path(sys.argv[2]))))

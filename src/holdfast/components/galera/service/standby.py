@@ -39,7 +39,7 @@ class Lineage:
     """Where a site's data come from. All its members know this; it does not travel to the other site.
 
     It last took over after its own transaction ``opened``, from the final heartbeat ``token``. It follows the history
-    ``source`` from that one's transaction ``start`` on; until the first one arrives, its log still ends at ``stale``.
+    ``source`` from that one's transaction ``start`` on; until the first one arrives, its binlog ends at ``stale``.
     ``copying``: the data are not whole.
     """
 

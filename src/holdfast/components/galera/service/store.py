@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from holdfast.host.errors import Failed
+
 from .facts import USER, Facts
 from .kept import Kept, read_kept
 
@@ -15,10 +17,6 @@ AS_SERVER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", "
 TOOL = "/usr/local/lib/holdfast/galera-tool"
 FACTS = "/etc/holdfast/galera.json"
 OWNER = "galera"
-
-
-class Failed(Exception):
-    """Something that did not work; the message says what and why."""
 
 
 def run(*argv: str) -> str:

@@ -1,99 +1,107 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Make another member the writer: galera-tool handover FACTS [HOST]
 
-First no new session comes here: they wait at the routers. A young session belongs to one request, as in PHP, and ends
-with it. One that an application keeps open is ended between two transactions. Then the writer is another one.
+First this member is drained. New sessions wait at the routers. A young session belongs to one request, as in PHP, and
+ends with it; one that an application keeps open is killed between two transactions. Then the writer changes.
 """
 
 import sys
 import time
-from pathlib import Path
+from collections.abc import Mapping
+from contextlib import closing
 
-from .facts import Facts, read_facts, write_json
+from holdfast.host import files, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import polls, wait_until
+
+from .facts import Facts, Leaving, read_facts
 from .peers import state_of, states
 from .roles import REPLICA, SYNCED, WRITER
-from .session import Session, SilentError, StatementError, change_writer
+from .session import Session, SqlError, change_writer
+from .state import MemberState
 
-LIMIT_S = 20.0
-# Until then every router has seen it: it asks three times a second.
+TIMEOUT_S = 20.0
+# By then every router has seen a change: it asks three times a second.
 ROUTERS_S = 0.5
 # New sessions wait at the routers for 5 s at most, and the next writer needs a part of that.
 DRAIN_S = 2.5
-# The server looks at its transactions no more often.
-PAUSE_S = 0.12
-# Each session of a client, and whether it is at anything.
+# The server refreshes INNODB_TRX no more often.
+POLL_S = 0.12
+NO_SUCH_SESSION = 1094
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
     LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%'"""
 
 
-def main(facts: Facts, target: str) -> None:
-    """Hand over. Raises SystemExit with the reason when nobody can take over."""
-    if state_of(facts, facts.own).get("role") != WRITER:
-        print("this member is not the writer: nothing to hand over")
-        return
-    found = states(facts, facts.others)
-    fit = [name for name, each in found.items() if each.get("role") == REPLICA and each.get("state") == SYNCED]
-    if target and target not in fit:
-        sys.exit(f"{target} cannot take over: it has not all changes")
-    if not fit:
-        sys.exit("no other member has all changes: nobody can take over")
-    new = target or max(fit, key=lambda name: found[name]["position"])
+def switch_over(facts: Facts, session: Session, target: str) -> str:
+    """Make ``target`` the writer ("": the best replica), and return what was done. Raises Failed."""
+    if state_of(facts, facts.own).role != WRITER:
+        return "this member is not the writer: no switchover is needed"
+    new = successor(states(facts, facts.others), target)
     try:
-        session = Session()
-        lasting = kept_open(session)
-        write_json(facts.leaving, {"until_s": time.monotonic() + ROUTERS_S + 2 * DRAIN_S})
+        persistent = persistent_sessions(session)
+        records.write(facts.leaving, Leaving(time.monotonic() + ROUTERS_S + 2 * DRAIN_S))
         time.sleep(ROUTERS_S)
-        busy = drain(session, lasting)
+        busy = drain(session, persistent)
         change_writer(session, facts.own, new)
-    except (SilentError, StatementError) as error:
-        Path(facts.leaving).unlink(missing_ok=True)
-        sys.exit(f"the server refuses: {error}")
-    end = time.monotonic() + LIMIT_S
-    while state_of(facts, new).get("role") != WRITER:
-        if time.monotonic() > end:
-            sys.exit(f"{new} did not become the writer within {LIMIT_S:g} s")
-        time.sleep(0.1)
+    except Failed:
+        files.discard(facts.leaving)
+        raise
+    wait_until(f"{new} to become the writer", lambda: state_of(facts, new).role == WRITER, TIMEOUT_S, 0.1)
     # The routers end the sessions that are still here.
     time.sleep(3 * ROUTERS_S if busy else ROUTERS_S)
-    print(f"{new} is the writer now{f'; {busy} sessions were cut off in what they were at' if busy else ''}")
+    return f"{new} is the writer now" + (f"; {busy} busy sessions were cut off" if busy else "")
+
+
+def successor(others: Mapping[str, MemberState], target: str) -> str:
+    """Return the next writer: ``target``, or else the most advanced replica. Raises Failed unless it is synced."""
+    synced = [name for name, each in others.items() if each.role == REPLICA and each.state == SYNCED]
+    if target and target not in synced:
+        raise Failed(f"{target} cannot take over: it is not synced with the cluster")
+    if not synced:
+        raise Failed("no other member is synced with the cluster, so none can take over")
+    return target or max(synced, key=lambda name: others[name].position)
 
 
 def clients(session: Session) -> dict[str, bool]:
-    """Return the number of each client's session, and whether it is at anything."""
-    return {number: busy != "0" for number, busy in map(str.split, session.ask(_SESSIONS))}
+    """Return the id of each client's session, and whether it is in a statement or a transaction."""
+    return {number: busy != "0" for number, busy in map(str.split, session.query(_SESSIONS))}
 
 
-def kept_open(session: Session) -> set[str]:
+def persistent_sessions(session: Session) -> set[str]:
     """Return the sessions that outlast a request. The server does not tell their age, so they are watched."""
-    found, end = set(clients(session)), time.monotonic() + DRAIN_S
-    while found and time.monotonic() < end:
-        time.sleep(PAUSE_S)
-        found &= clients(session).keys()
+    found = set(clients(session))
+    for elapsed_s in polls(DRAIN_S, POLL_S):
+        if elapsed_s:
+            found &= clients(session).keys()
+        if not found:
+            break
     return found
 
 
-def drain(session: Session, lasting: set[str]) -> int:
-    """End ``lasting`` sessions when they are idle, and wait for the others; return how many are left at the end."""
-    end = time.monotonic() + DRAIN_S
-    while True:
+def drain(session: Session, persistent: set[str]) -> int:
+    """Kill ``persistent`` sessions when they are idle, and wait for the others; return how many are left."""
+    for _ in polls(DRAIN_S, POLL_S):
         found = clients(session)
-        idle = [number for number in lasting & found.keys() if not found[number]]
+        idle = [number for number in persistent & found.keys() if not found[number]]
         for number in idle:
-            end_session(session, number)
-        busy = len(found) - len(idle)
-        if not busy or time.monotonic() > end:
-            return busy
-        time.sleep(PAUSE_S)
+            kill(session, number)
+        if not (busy := len(found) - len(idle)):
+            break
+    return busy
 
 
-def end_session(session: Session, number: str) -> None:
+def kill(session: Session, number: str) -> None:
     """End a session that may have ended by itself."""
     try:
-        session.ask(f"KILL {number}")
-    except StatementError as error:
-        if not str(error).startswith("ERROR 1094"):
+        session.query(f"KILL {number}")
+    except SqlError as error:
+        if error.code != NO_SUCH_SESSION:
             raise
 
 
 if __name__ == "__main__":
-    main(read_facts(sys.argv[1]), "".join(sys.argv[2:3]))
+    try:
+        with closing(Session()) as own:
+            print(switch_over(read_facts(sys.argv[1]), own, "".join(sys.argv[2:3])))
+    except Failed as error:
+        sys.exit(f"the switchover failed: {error}")
