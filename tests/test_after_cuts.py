@@ -23,7 +23,7 @@ from holdfast.host import files
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.model.templates import render
-from holdfast.runner.onhost.look import lacks_group
+from holdfast.runner.onhost.users import lacks_group
 
 
 def lay(folder: Path, *names: str) -> None:

@@ -42,7 +42,7 @@ def test_a_connection_shows_what_is_open() -> None:
 
 
 def test_a_private_key_that_everybody_can_read_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audit, "KEPT", (str(tmp_path),))
+    monkeypatch.setattr(audit, "KEY_FOLDERS", (str(tmp_path),))
     private = asyncssh.generate_private_key("ssh-ed25519").export_private_key()
     places = {"open/id_own": 0o644, "open/site.key": 0o640, "open/note.key": 0o644, "shut/id_own": 0o644}
     for name, mode in places.items():

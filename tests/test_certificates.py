@@ -13,13 +13,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.components.pki.build import CERTIFICATES
 from holdfast.components.pki.service import renew
+from holdfast.host import certificates as stored
+from holdfast.host.errors import Failed
 from holdfast.host.files import digest_of
 from holdfast.model.parts import Certificate, File, value
 from holdfast.runner import authority
 from holdfast.runner.authority import Pair, confined, delegate, issue, new_authority, now, renewed_authority
 from holdfast.runner.manifest import to_act, to_look
 from holdfast.runner.onhost import act, certificates, look
-from holdfast.runner.onhost.ledger import LEDGER
 
 WANTED = Certificate("pki/host/a", "a", ("a", "localhost"), ("10.0.0.1", "127.0.0.1"))
 OTHER = Certificate("pki/host/b", "b", ("b", "localhost"), ("10.0.0.2", "127.0.0.1"))
@@ -84,7 +85,7 @@ def first_version(root: Pair) -> Pair:
     key = serialization.load_pem_private_key(root.key.encode(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     name = loaded(root.certificate).subject
-    built = authority._builder(name, name, key.public_key(), now(), authority.AUTHORITY_LIFE)
+    built = authority._builder(name, name, key.public_key(), now(), authority.AUTHORITY_LIFETIME)
     signed = built.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     signed = signed.add_extension(authority._usage(authority=True), critical=True)
     return Pair(authority._pem(signed.sign(key, hashes.SHA256())), root.key)
@@ -177,15 +178,13 @@ class Host:
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made = Host(tmp_path)
     ledger, folder = tmp_path / "state" / "ledger.json", tmp_path / "state" / "certificates"
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", ledger)
-    monkeypatch.setattr(certificates, "FOLDER", folder)
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
+    monkeypatch.setattr(stored, "FOLDER", folder)
     monkeypatch.setattr(act, "settle_units", lambda ledger, *_: ledger["owed"].clear())
     for name, path in {
-        "LEDGER": ledger,
-        "CERTIFICATES": folder,
         "FAILURE": folder / "failure",
         "AUTHORITIES": made.ca,
-        "LOCK": tmp_path / "lock",
+        "APPLY_LOCK": tmp_path / "lock",
     }.items():
         monkeypatch.setattr(renew, name, path)
 
@@ -196,10 +195,8 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     return made
 
 
-def test_both_sides_mean_the_same_files_and_days() -> None:
-    assert (renew.LIFE, renew.RENEW_BEFORE) == (authority.LIFE, authority.RENEW_BEFORE)
-    assert str(renew.CERTIFICATES) == str(certificates.FOLDER) == CERTIFICATES
-    assert renew.LEDGER == LEDGER
+def test_the_design_and_the_server_mean_the_same_folder() -> None:
+    assert str(stored.FOLDER) == CERTIFICATES
 
 
 def test_an_apply_brings_a_certificate_and_then_leaves_it_alone(host: Host) -> None:
@@ -247,7 +244,7 @@ def test_each_certificate_is_judged_by_its_own_end(host: Host, tmp_path: Path, d
     parts = []
     for name, age_days in (("good", 1), ("due", 61), ("ended", 91)):
         pem = issue(host.root, WANTED, now() - timedelta(days=age_days))
-        own, issuer = certificates.paths_of(name)
+        own, issuer = stored.paths_of(name)
         own.parent.mkdir(parents=True, exist_ok=True)
         own.write_text("junk" if damaged and name == "ended" else pem.key + pem.certificate)
         issuer.write_text("issuer")
@@ -280,7 +277,7 @@ def test_a_reload_that_failed_is_told_and_tried_again(host: Host, monkeypatch: p
     good = renew.reload
 
     def refuse(*_: object) -> None:
-        raise renew.Failed("systemctl reload-or-restart engine.service: it does not want to")
+        raise Failed("systemctl reload-or-restart engine.service: it does not want to")
 
     monkeypatch.setattr(renew, "reload", refuse)
     assert renew.main() == 1

@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.components.base.service import put_aside
 from holdfast.components.restic.service import mending, notes
+from holdfast.host import ledger as ledgers
 from holdfast.model.probes import Output, read_aside
-from holdfast.runner.onhost import ledger as ledgers
 
 BLOCK, OTHER = "01MAM3AK2ZXZ27M36P49E0TG8P", "01MAM3AKA2TJCNRE4WRCZ97NZN"
 FAILED = "opening storage failed"

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.host import files
+from holdfast.host.ledger import read_ledger
 from holdfast.model.parts import Archive, Effect
 from holdfast.model.probes import State
 from holdfast.runner.onhost import manifests, unpack
-from holdfast.runner.onhost.basics import Data
-from holdfast.runner.onhost.ledger import read_ledger
 from holdfast.runner.onhost.pieces import PIECES
+from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.releases import Releases
 from test_converge import Lab
 from test_onhost_files import packed
@@ -32,8 +32,8 @@ class Host:
 
     def __init__(self, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.path, self.boot, self.monkeypatch = home / "releases/1", home / "boot", monkeypatch
-        monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", home / "ledger.json")
-        monkeypatch.setattr("holdfast.runner.onhost.ledger.replace", lambda *words: files.replace(*words[:2]))
+        monkeypatch.setattr("holdfast.host.ledger.LEDGER", home / "ledger.json")
+        monkeypatch.setattr("holdfast.host.ledger.replace", lambda *words: files.replace(*words[:2]))
         monkeypatch.setattr(manifests, "BOOT_ID", self.boot)
         self.boot.write_text("first")
         self.deliver()
@@ -46,7 +46,7 @@ class Host:
 
     def send(self, data: io.BytesIO, **request: str) -> None:
         self.monkeypatch.setattr("sys.stdin", io.TextIOWrapper(data))
-        unpack.answer({"path": str(self.path), "size_bytes": len(data.getvalue()), **request})
+        unpack.answer({"path": str(self.path), "size_bytes": len(data.getvalue()), "keep": 5, **request})
 
     def state(self) -> Data:
         return manifests.state_of(self.path, "")

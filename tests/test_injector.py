@@ -17,11 +17,11 @@ from typing import Any
 import pytest
 
 from holdfast.drills.faults.injector import InjectionError, Injector
+from holdfast.host.errors import Failed
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
-from holdfast.runner.onhost.basics import Failed
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.fake import FakeWire
 from holdfast.wire.local import LocalWire
@@ -159,7 +159,7 @@ def test_the_switch_itself_insists_and_goes_on_after_a_failure(state: Path, tmp_
 
 
 def test_nothing_is_broken_without_a_switch(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fault, "READY_WITHIN_S", 0.3)
+    monkeypatch.setattr(fault, "READY_TIMEOUT_S", 0.3)
     with pytest.raises(Failed, match="nothing was broken"):
         fault.answer(a_request(tmp_path / "broken", switch="raise SystemExit(1)\n"))
     assert not (tmp_path / "broken").exists()

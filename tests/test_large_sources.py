@@ -22,7 +22,7 @@ KIB = 1024
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A site with 200 small files in 20 directories, a large one, a program and a link."""
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", tmp_path / "ledger.json")
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     monkeypatch.setattr(releases, "_SHARED_FROM_BYTES", 512 * KIB)
     monkeypatch.setattr(pieces, "BUNDLE_BYTES", 128 * KIB)
     root = tmp_path / "site"
@@ -48,7 +48,7 @@ def released(root: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, int]:
     def send(content: str, **more: str) -> None:
         data = store.packed(content).read_bytes()
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
-        unpack.answer(place | more | {"size_bytes": len(data)})
+        unpack.answer(place | more | {"size_bytes": len(data), "keep": 5})
 
     missing = unpack.answer(place | {"pieces": parts})["missing"] if parts else []
     for piece in missing:

@@ -14,10 +14,11 @@ from typing import Any
 import pytest
 
 from holdfast.drills.priority import AUTOGROUP
+from holdfast.host.commands import Result
+from holdfast.host.errors import Failed
+from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.runner import agent
-from holdfast.runner.onhost import act, basics, look, unpack
-from holdfast.runner.onhost.basics import Failed
-from holdfast.runner.onhost.ledger import read_ledger, write_ledger
+from holdfast.runner.onhost import act, look, processes, unpack
 from holdfast.runner.onhost.pieces import PIECES
 
 Data = dict[str, Any]
@@ -28,7 +29,7 @@ USER, GROUP = getpass.getuser(), grp.getgrgid(os.getgid()).gr_name
 @pytest.fixture(autouse=True)
 def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "state" / "ledger.json"
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", path)
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", path)
     monkeypatch.setattr(act, "FORMER", tmp_path / "former")
     # Units are systemd's business; here only that they would be asked is of interest.
     monkeypatch.setattr(act, "settle_units", lambda ledger, *_: write_ledger(ledger))
@@ -116,7 +117,7 @@ def test_what_is_not_wanted_any_more_goes_only_if_unchanged(tmp_path: Path, monk
     ours, touched = a_file(tmp_path / "ours", "1"), a_file(tmp_path / "touched", "1")
     acted(ours, touched)
     Path(touched["path"]).write_text("precious")
-    monkeypatch.setattr(act, "run", lambda *_: {"exit_code": 0})
+    monkeypatch.setattr(act, "run", lambda *_: Result("systemctl", 0))
     assert set(looked()["extra"]) == {ours["path"], touched["path"]}
     acted(remove=[ours["path"], touched["path"]])
     assert not Path(ours["path"]).exists()
@@ -124,10 +125,14 @@ def test_what_is_not_wanted_any_more_goes_only_if_unchanged(tmp_path: Path, monk
     assert set(looked()["extra"]) == {touched["path"]}
 
 
-def unpacked(monkeypatch: pytest.MonkeyPatch, path: Path, packed: bytes, beside: str = "", missing: int = 0) -> None:
+def unpacked(
+    monkeypatch: pytest.MonkeyPatch, path: Path, packed: bytes, beside: str = "", missing: int = 0, keep: int = 5
+) -> None:
     """Have an archive unpacked that comes over standard input; ``missing``: so many of its bytes do not come."""
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(packed[: len(packed) - missing])))
-    unpack.answer({"path": str(path), "beside": beside, "unit": "app.service", "size_bytes": len(packed)})
+    unpack.answer(
+        {"path": str(path), "beside": beside, "unit": "app.service", "keep": keep, "size_bytes": len(packed)}
+    )
 
 
 def archive(*members: tarfile.TarInfo, text: bytes = b"") -> bytes:
@@ -212,8 +217,7 @@ def test_releases_share_their_large_files(tmp_path: Path, monkeypatch: pytest.Mo
     assert (second / "film").read_text() == "large"
     assert (second / "film").samefile(first / "film")
     # What no release has any more is gone with the next one.
-    monkeypatch.setattr(unpack, "ARCHIVES_KEPT", 2)
-    unpacked(monkeypatch, tmp_path / "releases/3", names(f'{{"film": "{film}"}}'))
+    unpacked(monkeypatch, tmp_path / "releases/3", names(f'{{"film": "{film}"}}'), keep=2)
     assert [each.name for each in kept.iterdir()] == [film]
     with pytest.raises(Failed, match="does not belong"):
         unpacked(monkeypatch, tmp_path / "releases/4", names(f'{{"../film": "{film}"}}'))
@@ -295,9 +299,9 @@ def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
         start_new_session=leads,
     )
     niceness, *group = json.loads(done.stdout)["answer"]["k"]["stdout"].splitlines()
-    assert int(niceness) == max(os.getpriority(os.PRIO_PROCESS, 0), basics.LOOKING_NICE)
-    assert not group or group[0].endswith(f"nice {basics.LOOKING_NICE}")
-    assert not AUTOGROUP.exists() or not AUTOGROUP.read_text().endswith(f"nice {basics.LOOKING_NICE}\n")
+    assert int(niceness) == max(os.getpriority(os.PRIO_PROCESS, 0), processes.LOOKING_NICE)
+    assert not group or group[0].endswith(f"nice {processes.LOOKING_NICE}")
+    assert not AUTOGROUP.exists() or not AUTOGROUP.read_text().endswith(f"nice {processes.LOOKING_NICE}\n")
 
 
 def test_nothing_but_the_standard_library_is_sent() -> None:
@@ -321,14 +325,14 @@ class Systemd:
         self.asked: list[str] = []
         self.state = DOWN
         monkeypatch.undo()
-        monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", ledger)
+        monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
         monkeypatch.setattr(act, "unit_states", lambda names: dict.fromkeys(names, self.state))
         monkeypatch.setattr(act, "must", self.remember)
         monkeypatch.setattr(act, "run", self.remember)
 
-    def remember(self, argv: list[str], _timeout_s: float = 0) -> Data:
+    def remember(self, argv: list[str], _timeout_s: float = 0) -> Result:
         self.asked.append(argv[1])
-        return {"exit_code": 0}
+        return Result(argv[0], 0)
 
     def settled(self, state: Data, *files: Data, running: bool = True) -> list[str]:
         self.asked, self.state = [], state

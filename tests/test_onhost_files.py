@@ -24,8 +24,8 @@ from typing import Any
 import pytest
 
 from holdfast.host import files
+from holdfast.host.errors import Failed
 from holdfast.runner.onhost import act, archives, build, look, unpack
-from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
 
 ME, MINE = os.geteuid(), os.getegid()
@@ -107,7 +107,7 @@ WRITES_ITSELF = {
     # A program of its own that has nothing of ours beside it; it writes into a folder in /run that only root enters.
     "switch.py",
     # The kernel's own file of a process.
-    "basics.py: write_text",
+    "processes.py: write_text",
 }
 
 
@@ -287,7 +287,7 @@ def unpacked(tmp_path: Path, names: str, *members: tuple[str, str], piece: bytes
     """Unpack a release that names its large files so; there is one of them beside it."""
     known = tmp_path / "releases" / PIECES / sha256(piece).hexdigest()
     files.replace(known, piece, 0o644, ME, MINE)
-    part = {"path": str(tmp_path / "releases" / "1"), "beside": ""}
+    part = {"path": str(tmp_path / "releases" / "1"), "beside": "", "keep": 5}
     unpack.unpack({"archives": [], "files": {}}, part, packed((PIECES, names), *members))
     return Path(part["path"])
 

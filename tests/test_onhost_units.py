@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
+from holdfast.host.commands import Result
+from holdfast.host.errors import Failed
+from holdfast.host.ledger import read_ledger, write_ledger
 from holdfast.model.templates import render
 from holdfast.runner.onhost import packages, units
-from holdfast.runner.onhost.basics import Failed
-from holdfast.runner.onhost.ledger import read_ledger, write_ledger
 
 Data = dict[str, Any]
 
@@ -31,8 +32,8 @@ class Server:
         monkeypatch.setattr(units, "ask", self.run)
         monkeypatch.setattr(units, "must", lambda _argv: self.sockets)
 
-    def run(self, _argv: list[str], _timeout_s: float = 0) -> Data:
-        return {"stdout": self.listeners}
+    def run(self, _argv: list[str], _timeout_s: float = 0) -> Result:
+        return Result("ss", 0, self.listeners)
 
     def package(self, name: str, *files: str, at: float = 0.0) -> None:
         path = self.packages / f"{name}.list"
@@ -165,24 +166,24 @@ def test_apts_locks_are_waited_for_and_their_holder_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(packages, "LOCKS", (str(tmp_path / "none"), str(tmp_path / "lists")))
-    monkeypatch.setattr(packages, "LOCKED_PAUSE_S", 0.02)
+    monkeypatch.setattr(packages, "LOCK_POLL_S", 0.02)
     with held(tmp_path / "lists", 0.5) as holder:
-        assert packages.patiently(["echo", "done"], 5) == "done\n"
+        assert packages.run_apt(["echo", "done"], 5) == "done\n"
         assert holder.poll() is not None or packages.held_by(str(tmp_path / "lists")) == ""
     told = capsys.readouterr().out
     assert told.count("waiting for apt") == 1
     assert f"(pid {holder.pid})" in told
     with held(tmp_path / "lists", 60) as holder:
-        monkeypatch.setattr(packages, "LOCKED_MAX_S", 0.1)
+        monkeypatch.setattr(packages, "LOCK_TIMEOUT_S", 0.1)
         with pytest.raises(Failed, match=rf"in use by .*python.*\(pid {holder.pid}\)"):
-            packages.patiently(["echo", "done"], 5)
+            packages.run_apt(["echo", "done"], 5)
         holder.kill()
 
 
 def test_a_failure_that_is_no_lock_is_told_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(packages, "LOCKS", ())
     with pytest.raises(Failed, match="no such package"):
-        packages.patiently(["sh", "-c", "echo E: no such package >&2; exit 100"], 5)
+        packages.run_apt(["sh", "-c", "echo E: no such package >&2; exit 100"], 5)
 
 
 @pytest.mark.parametrize(
@@ -215,8 +216,8 @@ def test_packages_may_not_restart_what_is_ours(tmp_path: Path, words: tuple[str,
 
 
 def test_the_names_of_our_units_stand_in_a_plain_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", tmp_path / "ledger.json")
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.replace", lambda path, data, *_: path.write_bytes(data))
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
+    monkeypatch.setattr("holdfast.host.ledger.replace", lambda path, data, *_: path.write_bytes(data))
     ledger = read_ledger()
     write_ledger(ledger | {"units": {"b.service": {}, "a.service": {}}})
     assert (tmp_path / "units").read_text() == "a.service\nb.service\n"

@@ -22,7 +22,7 @@ from holdfast.components.base.service.reserve import (
 from holdfast.model.probes import Output, State
 from holdfast.runner.onhost import act
 from holdfast.runner.onhost.entry import main
-from holdfast.runner.onhost.ledger import make_room
+from holdfast.runner.onhost.reserve import make_room
 
 MOUNTS = """overlay / overlay rw 0 0
 /dev/sdb1 /var/lib/postgresql ext4 rw,relatime 0 0
@@ -89,7 +89,7 @@ def test_a_disk_warns_before_it_is_full_with_the_room_that_is_left() -> None:
 def test_an_apply_makes_room_for_its_own_files(
     free_mib: int, kept: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", tmp_path / "ledger.json")
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free_mib * MIB))
     reserve = tmp_path / HOME.name
     reserve.touch()

@@ -10,10 +10,11 @@ import pytest
 from clikit import Desk, Settled, a_shop, released
 from holdfast.design.design import make_design
 from holdfast.design.load import load
+from holdfast.host.errors import Failed
 from holdfast.model.backup import STATE
 from holdfast.model.errors import Exit
 from holdfast.model.parts import Directory
-from holdfast.runner.onhost import basics, state, storage
+from holdfast.runner.onhost import state, storage
 
 pytestmark = pytest.mark.slow
 
@@ -187,7 +188,7 @@ def test_a_server_gets_files_out_of_a_storage_and_keeps_nothing(
     request = {"package": "cat", "files": {f"{folder}/secret": "word"}, "target": f"{folder}/target"}
     found = storage.answer(request | {"argv": ["cp", f"{folder}/secret", f"{folder}/target/current"]})
     assert (found, installed) == ({"current": base64.b64encode(b"word").decode()}, ["cat"])
-    with pytest.raises(basics.Failed, match="exit code 1"):
+    with pytest.raises(Failed, match="exit code 1"):
         storage.answer(request | {"argv": ["false"]})
     assert not folder.exists()
 
@@ -200,7 +201,7 @@ def test_servers_cannot_read_what_they_keep(desk: Desk) -> None:
 
 
 def test_a_server_keeps_a_state_when_it_has_all_of_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.runner.onhost.ledger.LEDGER", tmp_path / "ledger.json")
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     monkeypatch.setattr(state, "FOLDER", tmp_path / "state")
     first = {"names": ["current", "r1"], "stamp": {"number": 1}, "files": {"current": "YQ=="}}
     assert state.answer(first) == {"missing": ["r1"]}

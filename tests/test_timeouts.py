@@ -14,6 +14,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service.gate import Seen, View, against_leaving, excused
+from holdfast.host import commands
+from holdfast.host.commands import Result
+from holdfast.host.errors import Failed
 from holdfast.model import probing
 from holdfast.model.member import Member
 from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, reading_of, worst
@@ -21,20 +24,21 @@ from holdfast.model.task import leaves
 from holdfast.model.updates import Turn
 from holdfast.runner import agent
 from holdfast.runner.errors import UnreachableError
-from holdfast.runner.onhost import act, basics, connect, look, survey
-from holdfast.runner.onhost.basics import Data, Failed, Unanswered
+from holdfast.runner.onhost import act, connect, look, processes, survey
+from holdfast.runner.onhost.processes import Unanswered
+from holdfast.runner.onhost.protocol import Data
 from machine import Machine
 from test_contract import probes as probes_of_component
 from test_converge import Lab
 from toys import spec
 
-LATE = {"exit_code": 124, "stdout": "", "stderr": "no end within 3 s"}
+LATE = {"exit_code": 124, "stdout": "", "stderr": "timed out after 3 s"}
 SILENT = Reading(State.UNKNOWN, timed_out=True)
 A, B = Member("store", "a"), Member("store", "b")
 
 
 def slowed(monkeypatch: pytest.MonkeyPatch, times: float) -> None:
-    monkeypatch.setattr(basics, "slowness", lambda: times)
+    monkeypatch.setattr(commands, "slowness", lambda: times)
 
 
 def late_once(mark: Path, then: str) -> list[str]:
@@ -56,14 +60,14 @@ def ends(pid: str) -> bool:
 
 def test_a_slow_server_stretches_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     slowed(monkeypatch, 20)
-    done = basics.run(["sh", "-c", "echo one; sleep 0.7; echo two"], 0.5)
-    assert (done["exit_code"], done["stdout"]) == (0, "one\ntwo\n")
+    done = processes.run(["sh", "-c", "echo one; sleep 0.7; echo two"], 0.5)
+    assert (done.exit_code, done.stdout) == (0, "one\ntwo\n")
 
 
 @pytest.mark.parametrize(("times", "aside", "limit_s"), [(1, False, 0.2), (3, False, 0.6), (20, True, 0.2)])
 def test_a_hang_ends_at_its_limit(monkeypatch: pytest.MonkeyPatch, times: int, aside: bool, limit_s: float) -> None:
     slowed(monkeypatch, times)
-    assert basics.run(["sleep", "60"], 0.2, aside) == LATE | {"stderr": f"no end within {limit_s} s"}
+    assert processes.run(["sleep", "60"], 0.2, aside) == Result("sleep 60", 124, "", f"timed out after {limit_s} s")
 
 
 @pytest.mark.parametrize(("start_s", "least", "most"), [(0.25, 5, 20), (60, 20, 20)])
@@ -74,36 +78,40 @@ def test_slowness_is_how_long_a_program_takes_to_start(
     python.write_text(f"#!/bin/sh\nexec sleep {start_s}\n")
     python.chmod(0o755)
     monkeypatch.setattr(sys, "executable", str(python))
-    assert least <= basics.slowness() <= most
+    assert least <= commands.slowness() <= most
 
 
 def test_a_quick_server_shortens_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(basics, "USUAL_START_S", 60.0)
-    assert basics.slowness() == 1
+    monkeypatch.setattr(commands, "USUAL_START_S", 60.0)
+    assert commands.slowness() == 1
 
 
 def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     slowed(monkeypatch, 1)
     child = tmp_path / "pid"
     argv = ("sh", "-c", 'sleep 60 & echo $! > "$0"; wait', str(child))
-    assert basics.run(list(argv), 1.0)["exit_code"] == 124
+    assert processes.run(list(argv), 1.0).exit_code == 124
     assert ends(child.read_text().strip())
     assert probing.answer(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).late
     assert ends(child.read_text().strip())
 
 
+def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
+    assert processes.must(["printf", r"role:master\r\n"]) == "role:master\n"
+
+
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     slowed(monkeypatch, 1)
-    assert basics.ask(late_once(tmp_path / "asked", "exit 1"), 1.0)["exit_code"] == 1
+    assert processes.ask(late_once(tmp_path / "asked", "exit 1"), 1.0).exit_code == 1
 
 
 def test_metrics_and_the_patcher_ask_again_too(tmp_path: Path) -> None:
-    commands = (late_once(tmp_path / "asked", "echo here"), ["sleep", "60"], ["false"])
-    probes = [Probe("p", tuple(argv), lambda _: SILENT, timeout_s=0.5) for argv in commands]
+    argvs = (late_once(tmp_path / "asked", "echo here"), ["sleep", "60"], ["false"])
+    probes = [Probe("p", tuple(argv), lambda _: SILENT, timeout_s=0.5) for argv in argvs]
     assert probing.answers(probes) == [Output(0, "here\n"), Output(124), Output(1)]
 
 
-@pytest.mark.parametrize("exit_code", basics.TIMED_OUT)
+@pytest.mark.parametrize("exit_code", processes.TIMED_OUT)
 def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path, exit_code: int) -> None:
     ran = tmp_path / "ran"
     step = {"name": "s", "unless": ["sh", "-c", f"exit {exit_code}"], "argv": ["touch", str(ran)], "timeout_s": 5}
@@ -113,9 +121,9 @@ def test_a_step_whose_check_timed_out_is_neither_planned_nor_run(tmp_path: Path,
     assert not ran.exists()
 
 
-@pytest.mark.parametrize("said", [LATE, {"exit_code": 1, "stdout": "", "stderr": "Connection timed out"}])
-def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest.MonkeyPatch, said: Data) -> None:
-    monkeypatch.setattr(basics, "run", lambda *_: said)
+@pytest.mark.parametrize("said", [Result("systemctl", 124), Result("systemctl", 1, "", "Connection timed out")])
+def test_a_unit_of_which_systemd_says_nothing_is_not_stopped(monkeypatch: pytest.MonkeyPatch, said: Result) -> None:
+    monkeypatch.setattr(commands, "run", lambda *_, **__: said)
     with pytest.raises(Unanswered, match="systemctl show"):
         look.look_at_systemd({"unit": [{"name": "x.service", "running": True}]})
     found = survey.answer({"probes": [], "archives": {}, "packages": {"x.service": ["x"]}})

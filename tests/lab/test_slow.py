@@ -56,7 +56,7 @@ def assert_nothing_false(status: Status) -> None:
     for each in (each for each in status["members"] if each["host"] == SLOW):
         if each["component"] in UNTOUCHED:
             assert each["state"] in ("ok", "unknown"), describe(status)
-        if "timed out:" in each["reason"] or "no end within" in each["reason"]:
+        if "timed out:" in each["reason"] or "timed out after" in each["reason"]:
             assert each["state"] == "unknown", describe(status)
 
 

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.host.certificates import LIFETIME
 from holdfast.model.parts import Certificate
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
@@ -33,7 +34,7 @@ print(*renew.keep([]), sep="\\n")
 def let_time_pass(cluster: LabCluster, left: timedelta) -> None:
     """Exchange the certificates of all hosts for ones with so much time left, and have them used."""
     values, design = Vault.beside(cluster.file).values_for(cluster.design, authority.now()), cluster.design
-    issued = authority.now() - authority.LIFE + left
+    issued = authority.now() - LIFETIME + left
     for member in design.members:
         for part in design.parts[member]:
             if isinstance(part, Certificate):

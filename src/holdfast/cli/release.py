@@ -27,7 +27,7 @@ from holdfast.model.spec import Source, Spec
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan
-from holdfast.runner.releases import KEPT, Releases
+from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.tables import plan_lines
 
 Line = tuple[str, ...]
@@ -51,7 +51,7 @@ def release(
     source = _source(file, spec, name)
     found = replace(source, digest=release_of(file, spec, source))
     others = (each for each in Releases.beside(file).line(source.name) if each != found.digest)
-    line = (*others, found.digest)[-KEPT:]
+    line = (*others, found.digest)[-RELEASES_KEPT:]
     cluster = _cluster_at(file, spec, source.name, line, timeout_s)
     _roll(cluster, source.name, line, lambda: store(file, spec, found), yes)
 

@@ -12,10 +12,10 @@ from holdfast.cli.changes import refuse_silence
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.design import Design
+from holdfast.host.certificates import LIFETIME, RENEW_BEFORE
 from holdfast.model.errors import UsageError
 from holdfast.model.rotation import Phase
 from holdfast.runner import rotation
-from holdfast.runner.authority import LIFE, RENEW_BEFORE
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
@@ -94,7 +94,7 @@ def _afterwards(cluster: Cluster, keep_recovery_key: bool) -> Iterator[str]:
     yield "done: the old passwords and certificates are refused"
     yield from _left_alone(cluster)
     if any(each.browsers for each in cluster.design.certificates()):
-        days, path = (LIFE - RENEW_BEFORE).days, authority_file(cluster.file)
+        days, path = (LIFETIME - RENEW_BEFORE).days, authority_file(cluster.file)
         yield f"Browsers that trust the old CA work for up to {days} more days: replace it there with {path}"
     if not keep_recovery_key:
         yield "Write the recovery key on paper (holdfast state key), and give it to colleagues and CI jobs"

@@ -9,10 +9,9 @@ import os
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple, TypedDict, Unpack
@@ -83,12 +82,13 @@ def run(
     *,
     feed: str | bytes | None = None,
     stretch: bool = False,
+    on_start: Callable[[int], None] | None = None,
     **options: Unpack[Options],
 ) -> Result:
     """Run a command. Raises nothing: the exit code is `TIMED_OUT` at the timeout, `NOT_FOUND` if it cannot start.
 
     ``feed``: its standard input. ``stretch``: the timeout is meant for a server of usual speed, and grows with the
-    `slowness` of this one.
+    `slowness` of this one. ``on_start``: is called with its process id.
     """
     if feed is not None:
         options["stdin"] = PIPE
@@ -97,6 +97,8 @@ def run(
     except OSError as error:
         return Result(Path(argv[0]).name, NOT_FOUND, stderr=f"{argv[0]}: {error.strerror}")
     with _reaped(process):
+        if on_start:
+            on_start(process.pid)
         return _collect(process, argv, timeout_s, feed.encode() if isinstance(feed, str) else feed, stretch)
 
 
@@ -141,7 +143,8 @@ def pipe(source: Argv, sink: Argv, timeout_s: float, **options: Unpack[Options])
 
     ``env`` and ``cwd`` are for both. Raises TimedOut, and OSError if the source cannot start.
     """
-    with tempfile.TemporaryFile() as errors:
+    # In memory: that works on a full disk, and spares every probe the import of tempfile.
+    with os.fdopen(os.memfd_create("stderr"), "w+b") as errors:
         with started(source, timeout_s, stderr=errors, env=options.get("env"), cwd=options.get("cwd")) as first:
             assert first.stdout
             options["stdin"] = first.stdout

@@ -11,15 +11,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from holdfast.host.certificates import BACKDATE, LIFETIME
 from holdfast.model.parts import Certificate
 
-LIFE = timedelta(days=90)
-# The servers renew at the same moment by themselves; an apply only finds less left where that did not work.
-RENEW_BEFORE = timedelta(days=30)
-AUTHORITY_LIFE = timedelta(days=3650)
+# The lifetime of the certificates that they sign stands in `host/certificates.py`: servers need it, too.
+AUTHORITY_LIFETIME = timedelta(days=3650)
 AUTHORITY_RENEW_BEFORE = timedelta(days=730)
-# Clocks of servers may run behind the operator's.
-_BACKDATE = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +62,7 @@ def _root(
     name: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, only: x509.NameConstraints | None = None
 ) -> Pair:
     builder = (
-        _builder(name, name, key.public_key(), now, AUTHORITY_LIFE)
+        _builder(name, name, key.public_key(), now, AUTHORITY_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
         .add_extension(_usage(authority=True), critical=True)
     )
@@ -95,7 +92,7 @@ def vouched(newer: Pair, authority: Pair, now: datetime) -> str:
     own = x509.load_pem_x509_certificate(newer.certificate.encode())
     ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     certificate = (
-        _builder(own.subject, ca.subject, _private_key(newer).public_key(), now, LIFE)
+        _builder(own.subject, ca.subject, _private_key(newer).public_key(), now, LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(authority=True), critical=True)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
@@ -109,7 +106,7 @@ def delegate(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
     ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = (
-        _builder(_name(f"Holdfast issuer of {wanted.name}"), ca.subject, key.public_key(), now, AUTHORITY_LIFE)
+        _builder(_name(f"Holdfast issuer of {wanted.name}"), ca.subject, key.public_key(), now, AUTHORITY_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(authority=True), critical=True)
         .add_extension(_only(wanted), critical=True)
@@ -138,7 +135,7 @@ def issue(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
     ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = (
-        _builder(_name(wanted.common_name), ca.subject, key.public_key(), now, LIFE)
+        _builder(_name(wanted.common_name), ca.subject, key.public_key(), now, LIFETIME)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(authority=False), critical=True)
         .add_extension(
@@ -160,7 +157,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _BACKDATE)
+        .not_valid_before(now - BACKDATE)
         .not_valid_after(now + life)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )

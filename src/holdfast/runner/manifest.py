@@ -5,6 +5,7 @@ from dataclasses import fields
 from hashlib import sha256
 from typing import Any
 
+from holdfast.host.certificates import RENEW_BEFORE
 from holdfast.model.parts import (
     Certificate,
     Effect,
@@ -16,7 +17,6 @@ from holdfast.model.parts import (
     value,
     values_in,
 )
-from holdfast.runner.authority import RENEW_BEFORE
 
 Data = dict[str, Any]
 

@@ -14,17 +14,18 @@ from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
 from holdfast.design.load import TRIED, release_file
+from holdfast.host.errors import Failed
 from holdfast.host.files import move, remove, replace, scratch
 from holdfast.model.recipe import contents
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.archives import extract_here
-from holdfast.runner.onhost.basics import Failed
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECE, PIECES, bundles, piece_name
 from holdfast.runner.vault import FOLDER, private_folder
 
 File = tuple[str, Path, int]
 Tree = Iterable[File]
-KEPT = 5
+# How many releases can come back: of each layer beside the cluster file, and of all together on each server.
+RELEASES_KEPT = 5
 _BLOCK_BYTES = 2**20
 # A source from this size on travels in parts, and later only those that changed do.
 _SHARED_FROM_BYTES = 32 * 2**20
@@ -141,7 +142,7 @@ class Releases:
         All at once: the contents of releases that no layer has are removed. Choosing nothing removes nothing.
         """
         for layer, digest in chosen.items():
-            self.put(layer, (*(each for each in self.line(layer) if each != digest), digest)[-KEPT:])
+            self.put(layer, (*(each for each in self.line(layer) if each != digest), digest)[-RELEASES_KEPT:])
         if chosen:
             self.drop_others()
 

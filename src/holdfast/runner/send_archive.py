@@ -5,6 +5,7 @@ from pathlib import Path
 
 from holdfast.model.event import Event
 from holdfast.runner import agent
+from holdfast.runner.releases import RELEASES_KEPT
 from holdfast.wire.base import Wire
 
 Tell = Callable[[Event], None]
@@ -30,4 +31,5 @@ async def send_pieces(
 
 async def send(wire: Wire, file: Path, **request: str) -> None:
     """Have a host unpack a file; see `onhost.unpack.answer`. Raises AskError, WireError."""
-    await agent.ask(wire, "unpack", request | {"size_bytes": file.stat().st_size}, agent.from_file(file))
+    numbers = {"size_bytes": file.stat().st_size, "keep": RELEASES_KEPT}
+    await agent.ask(wire, "unpack", request | numbers, agent.from_file(file))

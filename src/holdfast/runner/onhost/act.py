@@ -1,22 +1,25 @@
 """Bringing parts about on a server: packages, users, files, units, steps, in that order for each member."""
 
 import copy
-import grp
-import hashlib
 import os
 import pwd
 import stat
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.runner.onhost.basics import TIMED_OUT, Data, Failed, ask, last_words, must, run, say, unit_states
+from holdfast.host.errors import Failed
+from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
 from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
-from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
-from holdfast.runner.onhost.look import lacks_group, look_unit, look_user
+from holdfast.runner.onhost.look import look_unit, look_user
 from holdfast.runner.onhost.packages import install
+from holdfast.runner.onhost.processes import TIMED_OUT, ask, must, run
+from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.reserve import make_room
+from holdfast.runner.onhost.systemd import unit_states
+from holdfast.runner.onhost.users import gid, is_free, lacks_group, uid
 
 # An engine may start a server of its own to try its files.
-VERIFY_S = 120
+VERIFY_TIMEOUT_S = 120
 # Below it, by its path: what lay in the place of a file of ours before.
 FORMER = Path("/var/lib/holdfast/former")
 EFFECTS = {"none": 0, "reload": 1, "restart": 2}
@@ -31,17 +34,18 @@ def answer(request: Data) -> Data:
     """
     make_room()
     ledger = read_ledger()
-    ledger |= {name: request[name] for name in ("vault", "design", "version") if name in request}
+    for name in ("vault", "design", "version"):
+        ledger[name] = request.get(name, ledger[name])
     write_ledger(ledger)
     remove(ledger, request["remove"], request["stop"])
     ledger["owed"] |= {unit: "restart" for each in request["members"] for unit in each.get("restart", ())}
     members = [(each["name"], by_kind(each["parts"])) for each in request["members"]]
-    for name, of in members:
-        write_files(ledger, name, [part for part in of["file"] if part["early"]])
+    for member, of in members:
+        write_files(ledger, member, [part for part in of["file"] if part["early"]])
     if packages := [part for _, of in members for part in of["package"]]:
         install(ledger, packages)
-    for name, of in members:
-        act_member(ledger, name, of)
+    for member, of in members:
+        act_member(ledger, member, of)
     # systemctl and useradd flush nothing of their links and renames.
     files.flush(*files.SYSTEM)
     return {}
@@ -52,9 +56,9 @@ def by_kind(parts: list[Data]) -> dict[str, list[Data]]:
     return {kind: [part for part in parts if part["kind"] == kind] for kind in KINDS}
 
 
-def act_member(ledger: Data, member: str, of: dict[str, list[Data]]) -> None:
+def act_member(ledger: Ledger, member: str, of: dict[str, list[Data]]) -> None:
     """Bring the parts of one member about in the fixed order of kinds. Raises Failed."""
-    before = copy.deepcopy({"files": ledger["files"], "owed": ledger["owed"]})
+    before = copy.deepcopy(ledger)
     owe_for(ledger, of["file"] + of["link"])
     for part in of["user"]:
         add_user(part)
@@ -75,7 +79,7 @@ def act_member(ledger: Data, member: str, of: dict[str, list[Data]]) -> None:
     except Failed:
         for path, data in saved.items():
             put_back(Path(path), data)
-        write_ledger(ledger | before)
+        write_ledger(before)
         raise
     for part in of["link"]:
         make_link(ledger, member, part)
@@ -87,7 +91,7 @@ def act_member(ledger: Data, member: str, of: dict[str, list[Data]]) -> None:
             return
 
 
-def owe_for(ledger: Data, parts: list[Data]) -> None:
+def owe_for(ledger: Ledger, parts: list[Data]) -> None:
     """Write down which units must be reloaded or restarted before anything is changed: apply may be cut off."""
     for part in parts:
         if part["unit"] and EFFECTS[part["effect"]] > EFFECTS[ledger["owed"].get(part["unit"], "none")]:
@@ -95,16 +99,16 @@ def owe_for(ledger: Data, parts: list[Data]) -> None:
     write_ledger(ledger)
 
 
-def write_files(ledger: Data, member: str, parts: list[Data]) -> None:
+def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
     """Write files. That they are ours is remembered first: an apply may be cut off between the two."""
     contents = {part["path"]: filled(part) for part in parts}
     for part in parts:
         if part["path"] not in ledger["files"]:
             keep_former(Path(part["path"]))
-        digest = hashlib.sha256(contents[part["path"]].encode()).hexdigest()
-        # What holds a certificate is written anew on the server itself: the ledger says how.
-        recipe = {"part": part} if has_certificate(part) else {}
-        ledger["files"][part["path"]] = {"sha256": digest, "member": member} | recipe
+        ledger["files"][part["path"]] = {"sha256": text_digest(contents[part["path"]]), "member": member}
+        if has_certificate(part):
+            # The server writes it anew at each renewal.
+            ledger["files"][part["path"]]["part"] = part
     write_ledger(ledger)
     for part in parts:
         data, owner, group = contents[part["path"]].encode(), uid(part["owner"]), gid(part["group"])
@@ -117,22 +121,6 @@ def keep_former(path: Path) -> None:
     if files.is_file(path):
         files.make_folder(FORMER, 0o700, os.geteuid(), os.getegid())
         files.copy(path, FORMER / path.relative_to("/"))
-
-
-def uid(name: str) -> int:
-    """Return a user's number. Raises Failed for an unknown one."""
-    try:
-        return pwd.getpwnam(name).pw_uid
-    except KeyError:
-        raise Failed(f"no user {name} on this machine") from None
-
-
-def gid(name: str) -> int:
-    """Return a group's number. Raises Failed for an unknown one."""
-    try:
-        return grp.getgrnam(name).gr_gid
-    except KeyError:
-        raise Failed(f"no group {name} on this machine") from None
 
 
 def add_user(part: Data) -> None:
@@ -150,22 +138,13 @@ def add_user(part: Data) -> None:
     say(event="done", key=part["key"])
 
 
-def is_free(number: int) -> bool:
-    """Return whether no user of this machine has a number."""
-    try:
-        pwd.getpwuid(number)
-    except KeyError:
-        return True
-    return False
-
-
 def make_directory(part: Data) -> None:
     """Make a directory with owner and mode."""
     files.make_folder(Path(part["path"]), part["mode"], uid(part["owner"]), gid(part["group"]))
     say(event="done", key=part["key"])
 
 
-def make_link(ledger: Data, member: str, part: Data) -> None:
+def make_link(ledger: Ledger, member: str, part: Data) -> None:
     """Point a symbolic link somewhere else atomically."""
     ledger["files"][part["path"]] = {"sha256": files.link_mark(part["target"]), "member": member}
     write_ledger(ledger)
@@ -176,9 +155,9 @@ def make_link(ledger: Data, member: str, part: Data) -> None:
 def verify(units: list[Data]) -> None:
     """Let every engine check its new files. Raises Failed with the engine's own words."""
     for part in units:
-        if part["verify"] and (done := run(part["verify"], VERIFY_S))["exit_code"]:
-            words = (done["stderr"] or done["stdout"]).strip()
-            verdict = "timed out checking" if done["exit_code"] in TIMED_OUT else "refuses"
+        if part["verify"] and (done := run(part["verify"], VERIFY_TIMEOUT_S)).exit_code:
+            words = (done.stderr or done.stdout).strip()
+            verdict = "timed out checking" if done.exit_code in TIMED_OUT else "refuses"
             raise Failed(f"{part['name']} {verdict} its new configuration (the old files are back): {words[-1500:]}")
 
 
@@ -199,7 +178,7 @@ def put_back(path: Path, before: tuple[bytes, os.stat_result] | None) -> None:
         files.replace(path, data, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
 
 
-def settle_units(ledger: Data, member: str, units: list[Data], changed: list[str]) -> None:
+def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[str]) -> None:
     """Start, reload, restart or stop units as wanted and owed; ``changed``: paths of files just written."""
     names = [part["name"] for part in units]
     read_units_anew(names, changed)
@@ -230,7 +209,7 @@ def read_units_anew(names: list[str], changed: list[str]) -> None:
         must(["systemctl", "daemon-reload"])
 
 
-def settle(ledger: Data, name: str, effect: str, timeout_s: float = 120.0) -> None:
+def settle(ledger: Ledger, name: str, effect: str, timeout_s: float = 120.0) -> None:
     """Enable a unit and bring it to run with its present files."""
     state = unit_states([name])[name]
     if state.get("UnitFileState") in ("masked", "masked-runtime"):
@@ -253,9 +232,9 @@ def settle(ledger: Data, name: str, effect: str, timeout_s: float = 120.0) -> No
 def start_or_explain(action: str, name: str, timeout_s: float) -> None:
     """Do something to a unit. Raises Failed with the unit's last journal lines."""
     done = run(["systemctl", action, "--", name], timeout_s)
-    if done["exit_code"]:
-        lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10)["stdout"]
-        raise Failed(f"systemctl {action} {name}: {done['stderr'].strip()}\n{lines.rstrip()}")
+    if done.exit_code:
+        lines = run(["journalctl", "-u", name, "-n", "8", "--no-pager", "-o", "cat"], 10).stdout
+        raise Failed(f"systemctl {action} {name}: {done.stderr.strip()}\n{lines.rstrip()}")
 
 
 def do_step(part: Data) -> bool:
@@ -263,20 +242,20 @@ def do_step(part: Data) -> bool:
 
     Returns False when it wants to be asked again later, as a member gets all of its data first.
     """
-    if ask(part["unless"])["exit_code"] != 0:
+    if not ask(part["unless"]).ok:
         say(event="step", name=part["name"])
         done = run(part["argv"], part["timeout_s"])
         # Its check may go by a name alone, and a name reaches the disk before the data.
         files.flush(*files.SYSTEM)
-        if done["exit_code"] not in (0, os.EX_TEMPFAIL):
-            raise Failed(last_words(part["argv"], done))
-        if words := done["stdout"].strip():
+        if done.exit_code not in (0, os.EX_TEMPFAIL):
+            raise Failed(done.failure)
+        if words := done.stdout.strip():
             say(event="note", text=words)
-        if done["exit_code"]:
+        if done.exit_code:
             return False
         after = ask(part["unless"])
-        if after["exit_code"] != 0:
-            raise Failed(f"step {part['name']} ran, but its state is not there: {after['stdout'] or after['stderr']}")
+        if not after.ok:
+            raise Failed(f"step {part['name']} ran, but its state is not there: {after.stdout or after.stderr}")
     say(event="done", key=part["key"])
     return True
 
@@ -287,7 +266,7 @@ def mark_once(part: Data) -> None:
     say(event="done", key=part["key"])
 
 
-def remove(ledger: Data, paths: list[str], units: list[str]) -> None:
+def remove(ledger: Ledger, paths: list[str], units: list[str]) -> None:
     """Stop units and remove files that are Holdfast's, no longer wanted, and as Holdfast wrote them."""
     for name in units:
         run(["systemctl", "disable", "--now", "--quiet", "--", name], 90)
@@ -296,7 +275,8 @@ def remove(ledger: Data, paths: list[str], units: list[str]) -> None:
         ledger["units"].pop(name, None)
         say(event="done", key=f"unit:{name}")
     for path in paths:
-        if files.digest_of(Path(path)) in ("", ledger["files"].get(path, {}).get("sha256")):
+        entry = ledger["files"].get(path)
+        if files.digest_of(Path(path)) in ("", entry and entry["sha256"]):
             files.remove(Path(path))
             ledger["files"].pop(path, None)
             say(event="done", key=f"file:{path}")

@@ -13,11 +13,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host.errors import Failed
 from holdfast.host.files import reading
-from holdfast.runner.onhost.basics import Data, Failed, last_words, run
+from holdfast.runner.onhost.processes import run
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.users import user_name
 
 # Where people keep keys. Services have private folders, and sources of applications have keys for their own tests.
-KEPT = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
+KEY_FOLDERS = ("/etc", "/home", "/root", "/srv", "/usr/local/etc", "/var/backups", "/var/lib/holdfast")
 KEY_NAME = re.compile(r"(^id_\w+|\.key|\.pem|_key)$")
 PRIVATE = re.compile(rb"^-----BEGIN [A-Z ]*PRIVATE KEY-----", re.MULTILINE)
 KEY_MAX_BYTES, SEARCH_S = 100_000, 5.0
@@ -34,7 +37,7 @@ QUESTIONS = {
     "debians": ("apt", "list", "?narrow(?installed,?origin(^Debian$))"),
 }
 # apt takes seconds, and much longer on a busy server.
-ANSWER_S = 200.0
+TIMEOUT_S = 200.0
 
 
 def answer(request: Data) -> Data:
@@ -43,13 +46,13 @@ def answer(request: Data) -> Data:
     ``secrets``: paths of files that hold some. ``failed``: by question, why nobody answered.
     """
     with ThreadPoolExecutor(max_workers=2) as pool:
-        asked = {name: pool.submit(run, list(argv), ANSWER_S) for name, argv in QUESTIONS.items()}
+        asked = {name: pool.submit(run, argv, TIMEOUT_S) for name, argv in QUESTIONS.items()}
         keys, whole = open_keys()
         said = {name: each.result() for name, each in asked.items()}
-    lines = {name: each["stdout"].splitlines() for name, each in said.items()}
+    lines = {name: each.stdout.splitlines() for name, each in said.items()}
     ssh = dict(line.split(" ", 1) for line in lines["ssh"] if " " in line)
     return {
-        "failed": {name: last_words(list(QUESTIONS[name]), each) for name, each in said.items() if each["exit_code"]},
+        "failed": {name: each.failure for name, each in said.items() if each.exit_code},
         "listening": listening(lines["sockets"]),
         "ssh": ssh,
         "secrets": {path: found for path in request["secrets"] if (found := owned(Path(path)))},
@@ -86,15 +89,7 @@ def owned(path: Path) -> Data:
         return {}
     mode = stat.S_IMODE(found.st_mode)
     passable = all(each.stat().st_mode & stat.S_IXOTH for each in path.parents)
-    return {"owner": name_of(found.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
-
-
-def name_of(uid: int) -> str:
-    """Return a user's name, or the number when it has none."""
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except KeyError:
-        return str(uid)
+    return {"owner": user_name(found.st_uid), "mode": mode, "open": bool(mode & stat.S_IROTH) and passable}
 
 
 def open_keys() -> tuple[list[str], bool]:
@@ -110,7 +105,7 @@ def open_keys() -> tuple[list[str], bool]:
 
 def open_files() -> Iterator[Path]:
     """Yield small files that everybody can read, in folders that everybody can enter."""
-    for top in KEPT:
+    for top in KEY_FOLDERS:
         for folder, below, names in os.walk(top):
             if not os.lstat(folder).st_mode & stat.S_IXOTH:
                 below.clear()

@@ -1,7 +1,6 @@
 """Making a release in a clean Debian, beside all that this server serves."""
 
 import base64
-import fcntl
 import hashlib
 import json
 import os
@@ -14,9 +13,12 @@ import tarfile
 import time
 from collections import deque
 from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
-from typing import IO, TextIO
+from typing import IO
 
+from holdfast.host import commands
+from holdfast.host.errors import Failed
 from holdfast.host.files import (
     copy,
     digest_of,
@@ -25,7 +27,6 @@ from holdfast.host.files import (
     hard_link,
     is_file,
     link,
-    locking,
     make_folder,
     move,
     reading,
@@ -33,11 +34,13 @@ from holdfast.host.files import (
     replace,
     scratch,
 )
+from holdfast.host.ledger import LEDGER, read_ledger
+from holdfast.host.locks import Busy, locked
 from holdfast.runner.onhost import packages as apt
 from holdfast.runner.onhost.archives import NOBODY, give, received
-from holdfast.runner.onhost.basics import Data, Failed, must, run, say
-from holdfast.runner.onhost.ledger import LEDGER, read_ledger
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES, bundles, piece_name
+from holdfast.runner.onhost.processes import must, run
+from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.unpack import extract_with_bundles
 
 FOLDER = LEDGER.with_name("build")
@@ -45,7 +48,10 @@ UNIT = "holdfast-build"
 HOME = "/var/cache/holdfast"
 # A Debian that is older than that lacks too many updates.
 FRESH_S = 14 * 86400.0
-KEPT = 3
+# Sets of installed dependencies that stay for later builds.
+DEPENDENCIES_KEPT = 3
+# For each command. Its length is the application's business, and its operator can end it sooner.
+TIMEOUT_S = 86400.0
 # Variables that no list of processes may show; only systemd reads them, for the commands.
 GIVEN = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
@@ -70,8 +76,12 @@ def answer(request: Data) -> Data:
     the application comes over standard input, packed, but for its ``pieces``: they are beside ``source``.
     """
     make_folder(FOLDER, 0o700, 0, 0)
-    with received(FOLDER, request["size_bytes"]) as source, locking(FOLDER / "lock") as lock:
-        seize(lock)
+    with received(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
+        try:
+            # A build whose operator is gone ends within seconds.
+            stack.enter_context(locked(FOLDER / "lock", 2 * SILENT_S))
+        except Busy:
+            raise Failed("another release is built here just now") from None
         # What an operator left who was lost.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(GIVEN.parent, 0o700, 0, 0)
@@ -95,18 +105,6 @@ def make(request: Data, source: IO[bytes]) -> None:
         send("dependencies", needed, ())
     if "release" in request["wanted"]:
         finish(root, needed, request, source)
-
-
-def seize(lock: TextIO) -> None:
-    """Take the lock of builds; one whose operator is gone ends within seconds. Raises Failed."""
-    begun = time.monotonic()
-    while True:
-        try:
-            return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            if time.monotonic() - begun > 2 * SILENT_S:
-                raise Failed("another release is built here just now") from None
-            time.sleep(SAID_S)
 
 
 def have(packages: list[str]) -> None:
@@ -159,7 +157,7 @@ def inside(root: Path, path: str) -> Path:
 def install(root: Path, needed: Path, request: Data) -> None:
     """Install what the application depends on, whole or not at all. Raises Failed."""
     remove(needed)
-    for old in sorted(needed.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[: -KEPT + 1]:
+    for old in sorted(needed.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[: -DEPENDENCIES_KEPT + 1]:
         replace(unfinished(old), "")
         remove(old)
         remove(unfinished(old))
@@ -241,8 +239,8 @@ def take_pieces(own: Path, folder: Path) -> dict[str, Path]:
     for name, members in bundles(sizes).items():
         apart[name] = folder / Path(name).name
         argv = [*TAR, f"--file={apart[name]}", "--mtime=@0", f"--directory={own}", "--null", "--files-from=-"]
-        if code := subprocess.run(argv, input=b"\0".join(map(os.fsencode, members)), check=False).returncode:
-            raise Failed(f"what was built could not be bundled (exit code {code})")
+        if not (done := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
+            raise Failed(f"what was built could not be bundled ({done.failure})")
         for each in members:
             discard(own / each)
     return apart
@@ -270,9 +268,7 @@ def examined(folder: Path) -> list[tuple[Path, os.stat_result]]:
     return found
 
 
-def shell(
-    root: Path, folder: str, commands: list[str], environment: Data, search: str, on_server: bool = False
-) -> None:
+def shell(root: Path, folder: str, lines: list[str], environment: Data, search: str, on_server: bool = False) -> None:
     """Run commands one after the other in a directory of that Debian, until one fails. Raises Failed."""
     apart = (f"RootDirectory={root}", f"WorkingDirectory={folder}", f"User={NOBODY}", f"Group={NOBODY}", *SAFE)
     own = (f"WorkingDirectory={inside(root, folder)}",) if on_server else apart
@@ -280,7 +276,7 @@ def shell(
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
     argv += [f"--property={each}" for each in (*own, *ASIDE, f"EnvironmentFile={GIVEN}")]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
-    for command in commands:
+    for command in lines:
         say(event="note", text=command)
         follow([*argv, "--", "/bin/sh", "-ec", command], command)
 
@@ -290,14 +286,13 @@ def follow(argv: list[str], what: str) -> None:
 
     When nobody listens any more, the command is ended: the next operator begins anew.
     """
-    pipe = subprocess.PIPE
-    with subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=subprocess.STDOUT) as process:
-        try:
+    try:
+        with commands.started(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:
             last = tell_last_lines(process)
-        except BaseException:
-            process.kill()
-            run(["systemctl", "stop", f"{UNIT}.service"])
-            raise
+            process.wait()
+    except BaseException:
+        run(["systemctl", "stop", f"{UNIT}.service"])
+        raise
     if process.returncode:
         words = "\n".join(f"  {line}" for line in last)
         raise Failed(f"{what} failed (exit code {process.returncode}):\n{words}")
@@ -329,9 +324,10 @@ def send(name: str, folder: Path, without: Iterable[str], first: Path | None = N
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []
     argv += [f"--directory={folder}", *(f"--exclude=./{each}" for each in without), "."]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE) as process:
+    with commands.started(argv, TIMEOUT_S, stderr=None) as process:
         assert process.stdout
         while data := process.stdout.read(CHUNK_BYTES):
             say(event="data", part=name, data=base64.b64encode(data).decode())
+        process.wait()
     if process.returncode:
         raise Failed(f"what was built could not be packed (exit code {process.returncode})")

@@ -1,28 +1,18 @@
-"""Certificates that live on a server, each beside the issuer by which the server renews it without us.
+"""Checking and installing the certificates of a server, and filling them into the files of engines."""
 
-Key and certificate are one file, never half old and half new: ``NAME.pem`` is what engines show, ``NAME.issuer.pem``
-what signs the next one. Engines have copies, which the server writes anew as well.
-"""
-
-import hashlib
 import re
 import time
-from pathlib import Path
 
+from holdfast.host import certificates
+from holdfast.host.certificates import paths_of
 from holdfast.host.files import digest_of, make_folder, replace
-from holdfast.runner.onhost.basics import Data, Failed, ask
-from holdfast.runner.onhost.ledger import write_ledger
+from holdfast.host.ledger import Ledger, text_digest, write_ledger
 from holdfast.runner.onhost.names import own_names
+from holdfast.runner.onhost.processes import ask
+from holdfast.runner.onhost.protocol import Data
 
 # The one value besides certificates that only the server knows (`holdfast.model.parts.OWN_NAMES`).
 OWN_NAMES = "host/names"
-FOLDER = Path("/var/lib/holdfast/certificates")
-_BLOCK = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n", re.DOTALL)
-
-
-def paths_of(name: str) -> tuple[Path, Path]:
-    """Return where a certificate and its issuer are."""
-    return FOLDER / f"{name}.pem", FOLDER / f"{name}.issuer.pem"
 
 
 def look_certificates(parts: list[Data]) -> dict[str, Data]:
@@ -43,7 +33,7 @@ def lasting_ones(parts: list[Data]) -> set[str]:
     # Each is trusted itself, so only its time counts.
     trusted = [word for path in own for word in ("-trusted", path)]
     done = ask(["openssl", "verify", "-partial_chain", "-attime", f"{until_s:.0f}", *trusted, *own])
-    good = set(done["stdout"].splitlines())
+    good = set(done.stdout.splitlines())
     return {part["name"] for part, path in zip(parts, own, strict=True) if f"{path}: OK" in good}
 
 
@@ -56,18 +46,18 @@ def _looked(part: Data, lasting: set[str]) -> Data:
     if part["name"] in lasting:
         return {}
     done = ask(["openssl", "x509", "-noout", "-enddate", "-checkend", f"{part['renew_s']:.0f}", "-in", str(own)])
-    if done["exit_code"] == 0:
+    if done.ok:
         return {}
-    end = re.search(r"notAfter=(.+)", done["stdout"])
+    end = re.search(r"notAfter=(.+)", done.stdout)
     return {"state": "differs", "why": f"ends {end.group(1)}" if end else "cannot be read"}
 
 
-def put_certificate(ledger: Data, member: str, part: Data) -> None:
+def put_certificate(ledger: Ledger, member: str, part: Data) -> None:
     """Put a fresh certificate and its issuer in place; the issuer last, for looking trusts it."""
     own, issuer = paths_of(part["name"])
-    make_folder(FOLDER, 0o700, 0, 0)
+    make_folder(certificates.FOLDER, 0o700, 0, 0)
     for path, text in ((own, part["pem"]), (issuer, part["issuer"])):
-        ledger["files"][str(path)] = {"sha256": hashlib.sha256(text.encode()).hexdigest(), "member": member}
+        ledger["files"][str(path)] = {"sha256": text_digest(text), "member": member}
         write_ledger(ledger)
         replace(path, text.encode(), 0o600, 0, 0)
 
@@ -76,21 +66,10 @@ def filled(part: Data) -> str:
     """Return the content of a file with what only this server knows. Raises Failed when one is missing."""
     text: str = part["content"]
     for name in part.get("certificates", []):
-        text = text.replace(f"@@{name}@@", own_names(text) if name == OWN_NAMES else _value(name))
+        text = text.replace(f"@@{name}@@", own_names(text) if name == OWN_NAMES else certificates.value_of(name))
     return text
 
 
 def has_certificate(part: Data) -> bool:
     """Return whether a file changes when a certificate is renewed."""
     return any(name != OWN_NAMES for name in part.get("certificates", []))
-
-
-def _value(name: str) -> str:
-    """Return what stands behind ``NAME.crt`` (the certificates) or ``NAME.key``."""
-    certificate, _, kind = name.rpartition(".")
-    path, _ = paths_of(certificate)
-    try:
-        blocks = list(_BLOCK.finditer(path.read_text()))
-    except OSError as error:
-        raise Failed(f"{path} cannot be read: {error.strerror}; run apply again") from error
-    return "".join(found.group(0) for found in blocks if ("KEY" in found.group(1)) == (kind == "key"))

@@ -8,11 +8,11 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from holdfast.runner.onhost.basics import Data
+from holdfast.runner.onhost.protocol import Data
 
 OPEN, REFUSED, SILENT = "open", "refused", "silent"
 # A lost packet is sent again after a second.
-CONNECT_S = 2.5
+CONNECT_TIMEOUT_S = 2.5
 # Each is an open file, and a process has 1024 of them unless somebody allows more.
 AT_ONCE = 500
 Target = tuple[str, int]
@@ -24,7 +24,7 @@ def answer(request: Data) -> Data:
     return {"tried": [[*target, how] for target, how in found.items()]}
 
 
-def tried(targets: Sequence[Target], wait_s: float = CONNECT_S) -> dict[Target, str]:
+def tried(targets: Sequence[Target], wait_s: float = CONNECT_TIMEOUT_S) -> dict[Target, str]:
     """Try to connect to addresses and ports; return for each whether it was open, refused, silent or out of reach."""
     found: dict[Target, str] = {}
     for first in range(0, len(targets), AT_ONCE):

@@ -5,7 +5,9 @@ import errno
 import time
 from importlib import import_module
 
-from holdfast.runner.onhost.basics import Data, Failed, Unanswered, say, step_back
+from holdfast.host.errors import Failed
+from holdfast.runner.onhost.processes import Unanswered, lower_own_priority
+from holdfast.runner.onhost.protocol import Data, say
 
 NO_ROOM = "the disk is full and its reserve used up: remove something (du -xm / | sort -n | tail shows what is large)"
 LOOKING = ("look", "observe", "survey", "evidence", "audit")
@@ -15,7 +17,7 @@ def main(request: Data) -> None:
     """Answer one request by the module it asks for; every failure becomes an answer."""
     begun = time.monotonic()
     if request["ask"] in LOOKING:
-        step_back()
+        lower_own_priority()
     with contextlib.suppress(BrokenPipeError):
         try:
             answer = import_module(f"holdfast.runner.onhost.{request['ask']}").answer(request)

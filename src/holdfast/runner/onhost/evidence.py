@@ -7,8 +7,11 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.runner.onhost.basics import Data, run, unit_facts
 from holdfast.runner.onhost.connect import OPEN, tried
+from holdfast.runner.onhost.processes import run
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.systemd import unit_facts
+from holdfast.runner.onhost.users import user_name
 
 FACTS = (
     "Id,Type,LoadState,ActiveState,SubState,UnitFileState,Result,ExecMainStatus,NRestarts,MainPID,InactiveEnterTimestamp,"
@@ -24,7 +27,9 @@ def answer(request: Data) -> Data:
 
     ``folders``: each with its owner; those of units come besides. ``ports``: addresses and ports of others' services.
     """
-    units = {name: facts | halted(facts) for name, facts in unit_facts(request["units"], FACTS).items()}
+    units: dict[str, Data] = {
+        name: facts | halted(facts) for name, facts in unit_facts(request["units"], FACTS).items()
+    }
     homes = {name: data_of(facts) for name, facts in units.items()}
     folders = {path: units[name].get("User") or "root" for name, own in homes.items() for path in own}
     return {
@@ -60,7 +65,7 @@ def words_of(unit: str) -> list[Data]:
     """Return the last lines that a unit and systemd wrote about it, the newest last."""
     argv = ["journalctl", "-q", "-u", unit, "-n", str(LINES), "-o", "json"]
     fields = "--output-fields=MESSAGE,SYSLOG_IDENTIFIER,PRIORITY"
-    lines = run([*argv, fields], 5.0)["stdout"].splitlines()
+    lines = run([*argv, fields], 5.0).stdout.splitlines()
     return [
         {
             "at_s": int(found["__REALTIME_TIMESTAMP"]) / 1e6,
@@ -100,18 +105,10 @@ def wrong_owner(folder: Path, owner: str) -> list[str]:
         for path in (Path(root), *(Path(root, name) for name in files)):
             with suppress(OSError):
                 if (uid := path.lstat().st_uid) != wanted:
-                    return [str(path), name_of(uid), owner]
+                    return [str(path), user_name(uid), owner]
         if time.monotonic() > end_s:
             break
     return []
-
-
-def name_of(uid: int) -> str:
-    """Return a user's name, or the number when it has none."""
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except KeyError:
-        return str(uid)
 
 
 def closed(targets: list[tuple[str, int]]) -> list[list[object]]:

@@ -13,17 +13,20 @@ import json
 import os
 import re
 import signal
-import subprocess
 import time
 from pathlib import Path
 
+from holdfast.host.commands import DEVNULL, output
+from holdfast.host.errors import Failed
 from holdfast.host.files import is_folder, make_folder, remove, remove_empty, replace
-from holdfast.runner.onhost.basics import Data, Failed, run
+from holdfast.host.waiting import holds_within
+from holdfast.runner.onhost.processes import run
+from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.switch import ARMED, FIRED, READY, complaint, held, read, undo
 
 STATE = Path("/run/holdfast-drill")
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
-READY_WITHIN_S = 10.0
+START_TIMEOUT_S = READY_TIMEOUT_S = 10.0
 POLL_S = 0.005
 # The word that a switch fired is for the drill that armed it; nobody asks for it after this time.
 FORGOTTEN_AFTER_S = 3600.0
@@ -66,7 +69,9 @@ def arm(folder: Path, request: Data) -> None:
     for name, text in ((ARMED, json.dumps(state)), ("switch.py", request["switch"])):
         replace(folder / name, text.encode(), 0o600, os.geteuid(), os.getegid())
     start_switch(folder)
-    wait_ready(folder)
+    if not holds_within((folder / READY).exists, READY_TIMEOUT_S, POLL_S):
+        remove(folder)
+        raise Failed(f"the dead man's switch did not start within {READY_TIMEOUT_S:g} s, so nothing was broken")
 
 
 def start_switch(folder: Path) -> None:
@@ -75,21 +80,10 @@ def start_switch(folder: Path) -> None:
     if SYSTEMD.is_dir():
         unit = f"--unit=holdfast-undo-{folder.name}"
         options = ["--property=OOMScoreAdjust=-1000", "--description=Undo a drill's fault"]
-        if run(["systemd-run", "--quiet", "--collect", unit, *options, "--", *command], 10)["exit_code"] == 0:
+        if run(["systemd-run", "--quiet", "--collect", unit, *options, "--", *command], START_TIMEOUT_S).ok:
             return
     # No pipe of ours is handed on: an SSH connection would wait for its end.
-    nothing = subprocess.DEVNULL
-    subprocess.run(["setsid", "--fork", *command], stdin=nothing, stdout=nothing, stderr=nothing, cwd="/", check=True)
-
-
-def wait_ready(folder: Path) -> None:
-    """Wait until the switch waits. Raises Failed when it does not."""
-    begun = time.monotonic()
-    while not (folder / READY).exists():
-        if time.monotonic() - begun > READY_WITHIN_S:
-            remove(folder)
-            raise Failed(f"the dead man's switch did not start within {READY_WITHIN_S:g} s, so nothing was broken")
-        time.sleep(POLL_S)
+    output(["setsid", "--fork", *command], START_TIMEOUT_S, stdout=DEVNULL, stderr=DEVNULL, cwd="/")
 
 
 def give_up(folder: Path, commands: list[list[str]]) -> list[str]:

@@ -1,16 +1,16 @@
 """Holding the lock of an operation on a server for as long as the operator's side is alive."""
 
-import fcntl
 import json
 import os
 import select
 import sys
 import syslog
 from pathlib import Path
+from typing import TextIO
 
-from holdfast.host.files import locking
-from holdfast.runner.onhost.basics import LOCK, Data, say
-from holdfast.runner.onhost.ledger import read_ledger
+from holdfast.host.ledger import APPLY_LOCK, read_ledger
+from holdfast.host.locks import Busy, locked
+from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.task import at_work
 
 SILENCE_S = 30.0
@@ -23,25 +23,28 @@ def answer(request: Data) -> Data:
 
     A command that still runs for an interrupted operation keeps the lock for that one: ``left`` tells of it.
     """
-    with locking(LOCK) as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            file.seek(0)
-            return {"held": False, "by": file.read()}
-        if PATCHING.exists() and not request["owner"]["command"].startswith("patch"):
-            return {"held": False, "by": json.dumps({"patching": True})}
-        left = at_work()
-        if left and left["command"] != request["owner"]["command"]:
-            return {"held": False, "by": json.dumps(left)}
-        file.truncate(0)
-        file.write(json.dumps(request["owner"]))
-        file.flush()
-        _note(request["owner"])
-        say(event="answer", answer={"held": True, "by": "", "left": left, "version": read_ledger()["version"]})
-        _wait_for_end()
-        file.truncate(0)
-    return {"held": False, "by": ""}
+    try:
+        with locked(APPLY_LOCK, timeout_s=0) as file:
+            return {"held": False, "by": _hold(file, request["owner"])}
+    except Busy:
+        return {"held": False, "by": APPLY_LOCK.read_text()}
+
+
+def _hold(file: TextIO, owner: Data) -> str:
+    """Keep the lock for an owner and return "", or return at once what stands in the way, as JSON."""
+    if PATCHING.exists() and not owner["command"].startswith("patch"):
+        return json.dumps({"patching": True})
+    left = at_work()
+    if left and left["command"] != owner["command"]:
+        return json.dumps(left)
+    file.truncate(0)
+    file.write(json.dumps(owner))
+    file.flush()
+    _note(owner)
+    say(event="answer", answer={"held": True, "by": "", "left": left, "version": read_ledger()["version"]})
+    _wait_for_end()
+    file.truncate(0)
+    return ""
 
 
 def _note(owner: Data) -> None:

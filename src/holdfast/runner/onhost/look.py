@@ -1,21 +1,23 @@
 """Looking at the state of parts on a server; changes nothing."""
 
-import grp
 import hashlib
 import os
 import pwd
 import stat
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 from pathlib import Path
-from typing import Any
 
 from holdfast.host import files
+from holdfast.host.certificates import paths_of
+from holdfast.host.errors import Failed
+from holdfast.host.ledger import read_ledger, text_digest
 from holdfast.runner.onhost import manifests
-from holdfast.runner.onhost.basics import Data, Failed, ask, unit_facts
-from holdfast.runner.onhost.certificates import filled, look_certificates, paths_of
-from holdfast.runner.onhost.ledger import read_ledger
+from holdfast.runner.onhost.certificates import filled, look_certificates
+from holdfast.runner.onhost.processes import ask
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.systemd import unit_facts
 from holdfast.runner.onhost.units import foreign, loose_units, outdated
+from holdfast.runner.onhost.users import group_name, lacks_group, members_of, user_name
 
 SHOWN_BYTES = 200_000
 
@@ -95,7 +97,7 @@ def read_at_start(of: dict[str, list[Data]]) -> dict[str, list[str]]:
 def look_package(part: Data, facts: Data) -> Data:
     """Installed or not; one of the application's may have services of its own that would start."""
     if part["name"] not in facts["packages"]:
-        needless = part.get("physical_only") and not ask(["systemd-detect-virt", "--quiet"])["exit_code"]
+        needless = part.get("physical_only") and ask(["systemd-detect-virt", "--quiet"]).ok
         return {} if needless else {"state": "absent"}
     if part["name"] in facts["installing"]:
         return {"state": "differs", "why": "its installation was cut off"}
@@ -124,19 +126,6 @@ def look_user(part: Data, facts: Data) -> Data:
     return {"state": "differs", "why": f"not in group {', '.join(missing)}"} if missing else {}
 
 
-def lacks_group(user: pwd.struct_passwd) -> bool:
-    """Tell whether a user is without its own group: useradd writes that last, and the power may be cut before."""
-    return not any(user.pw_gid == each.gr_gid or user.pw_name == each.gr_name for each in grp.getgrall())
-
-
-def members_of(group: str) -> list[str]:
-    """Return the members of a group; none when there is no such group."""
-    try:
-        return grp.getgrnam(group).gr_mem
-    except KeyError:
-        return []
-
-
 def look_directory(part: Data, facts: Data) -> Data:
     """There with owner and mode or not."""
     found = files.status(Path(part["path"]))
@@ -145,19 +134,9 @@ def look_directory(part: Data, facts: Data) -> Data:
 
 def look_owner(part: Data, found: os.stat_result) -> Data:
     """Compare owner, group and mode."""
-    present = f"{name_of(pwd.getpwuid, found.st_uid)}:{name_of(grp.getgrgid, found.st_gid)}"
-    present += f" {stat.S_IMODE(found.st_mode):04o}"
+    present = f"{user_name(found.st_uid)}:{group_name(found.st_gid)} {stat.S_IMODE(found.st_mode):04o}"
     wanted = f"{part['owner']}:{part['group']} {part['mode']:04o}"
     return {} if present == wanted else {"state": "differs", "why": f"{present}, should be {wanted}"}
-
-
-@cache
-def name_of(lookup: Any, number: int) -> str:
-    """Return the name of a user or group number; the number itself when it has none."""
-    try:
-        return str(lookup(number)[0])
-    except KeyError:
-        return str(number)
 
 
 def look_file(part: Data, facts: Data) -> Data:
@@ -173,7 +152,7 @@ def look_file(part: Data, facts: Data) -> Data:
     names = part.get("certificates", [])
     if any(name.rpartition(".")[0] in facts["anew"] for name in names):
         return {"state": "differs", "why": "its certificate is made anew", "sha256": present}
-    if present == (hashlib.sha256(filled(part).encode()).hexdigest() if names else part["sha256"]):
+    if present == (text_digest(filled(part)) if names else part["sha256"]):
         return look_owner(part, status) | {"sha256": present}
     shown = not part["sensitive"] and len(data) <= SHOWN_BYTES
     text = {"text": data.decode(errors="replace")} if shown else {}
@@ -216,9 +195,9 @@ def look_unit(part: Data, facts: Data) -> Data:
 def look_step(part: Data) -> Data:
     """Ask the check of a step, or of what is run once for all hosts. Raises Unanswered."""
     done = ask(part["unless"])
-    if done["exit_code"] == 0:
+    if done.ok:
         return {}
-    return {"state": "differs", "why": (done["stdout"] or done["stderr"]).strip()[:300] or "not done yet"}
+    return {"state": "differs", "why": (done.stdout or done.stderr).strip()[:300] or "not done yet"}
 
 
 LOOKS = {

@@ -14,8 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
-from holdfast.runner.onhost.basics import Data
 from holdfast.runner.onhost.pieces import BUNDLES
+from holdfast.runner.onhost.protocol import Data
 
 MANIFESTS = ".manifests"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -3,7 +3,7 @@
 import socket
 from pathlib import Path
 
-from holdfast.runner.onhost.ledger import read_ledger
+from holdfast.host.ledger import read_ledger
 
 HOSTS, FORMER = Path("/etc/hosts"), Path("/var/lib/holdfast/former/etc/hosts")
 # As Debian does it: the own name means an address even without a network.

@@ -7,7 +7,7 @@ import struct
 from pathlib import Path
 from typing import Any
 
-from holdfast.runner.onhost.basics import run
+from holdfast.runner.onhost.processes import run
 
 _ARP = 0x0806
 _REQUEST, _REPLY = 1, 2
@@ -112,7 +112,7 @@ def replier(frame: bytes, mac: bytes, address: bytes) -> bytes:
 def interface_to(address: str) -> tuple[str, bytes] | None:
     """Return the interface whose network an address belongs to, and its hardware address."""
     wanted = ipaddress.IPv4Address(address)
-    for each in json.loads(run(["ip", "-json", "-4", "address"], 5.0)["stdout"] or "[]"):
+    for each in json.loads(run(["ip", "-json", "-4", "address"], 5.0).stdout or "[]"):
         for own in each.get("addr_info", []):
             network = ipaddress.IPv4Interface(f"{own['local']}/{own['prefixlen']}").network
             if network.prefixlen < 32 and wanted in network:

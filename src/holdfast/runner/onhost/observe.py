@@ -3,7 +3,8 @@
 import os
 from concurrent.futures import ThreadPoolExecutor
 
-from holdfast.runner.onhost.basics import Data, run
+from holdfast.runner.onhost.processes import run
+from holdfast.runner.onhost.protocol import Data
 
 # One may wait while each processor has one to run. More would only wait in turn for the libraries' pages, and what
 # starts a process meanwhile waits in that row, too, however urgent it is: 0.3 s with eight on two processors.
@@ -15,4 +16,7 @@ def answer(request: Data, aside: bool = False) -> Data:
     probes = request["probes"]
     with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
         outputs = pool.map(lambda probe: run(probe["argv"], probe["timeout_s"], aside=aside), probes)
-    return {probe["key"]: output for probe, output in zip(probes, outputs, strict=True)}
+    return {
+        probe["key"]: {"exit_code": done.exit_code, "stdout": done.stdout, "stderr": done.stderr}
+        for probe, done in zip(probes, outputs, strict=True)
+    }

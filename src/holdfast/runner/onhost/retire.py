@@ -3,14 +3,17 @@
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.errors import Failed
+from holdfast.host.ledger import LEDGER, Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost.act import FORMER, UNIT_FILES
-from holdfast.runner.onhost.basics import Data, Failed, ask, must, run, unit_states
-from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger
+from holdfast.runner.onhost.processes import ask, must, run
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.systemd import unit_states
 
 # Programs and releases: nothing there is anybody else's.
 OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
 # A database writes its memory out before it ends.
-STOP_S = 900
+STOP_TIMEOUT_S = 900
 
 
 def answer(request: Data) -> Data:
@@ -29,24 +32,24 @@ def answer(request: Data) -> Data:
     return {"left": []}
 
 
-def units_of(ledger: Data) -> dict[str, str]:
+def units_of(ledger: Ledger) -> dict[str, str]:
     """Return our units with their members: those that we started, and those that our timers and sockets start."""
     written = {
-        Path(path).name.replace("@.", "@*."): entry
+        Path(path).name.replace("@.", "@*."): entry["member"]
         for path, entry in ledger["files"].items()
         if Path(path).parent == Path(UNIT_FILES)
     }
-    return {name: entry["member"] for name, entry in (written | ledger["units"]).items()}
+    return written | {name: entry["member"] for name, entry in ledger["units"].items()}
 
 
-def stop(ledger: Data, units: list[str]) -> None:
+def stop(ledger: Ledger, units: list[str]) -> None:
     """Stop and disable units. Raises Failed when one goes on running."""
     states = unit_states([name for name in units if "*" not in name])
     there = [name for name in units if states.get(name, {}).get("LoadState") != "not-found"]
     if enabled := [name for name in there if name in ledger["units"]]:
-        must(["systemctl", "disable", "--quiet", "--", *enabled], STOP_S)
+        must(["systemctl", "disable", "--quiet", "--", *enabled], STOP_TIMEOUT_S)
     if there:
-        must(["systemctl", "stop", "--quiet", "--", *there], STOP_S)
+        must(["systemctl", "stop", "--quiet", "--", *there], STOP_TIMEOUT_S)
         # Some units leave their workers running, so that a restart interrupts nobody.
         run(["systemctl", "kill", "--", *there])
         run(["systemctl", "reset-failed", "--", *there])
@@ -58,7 +61,7 @@ def stop(ledger: Data, units: list[str]) -> None:
     write_ledger(ledger)
 
 
-def clear(ledger: Data, system: list[str], unmask: list[str]) -> list[str]:
+def clear(ledger: Ledger, system: list[str], unmask: list[str]) -> list[str]:
     """Remove all that is ours, the ledger last; return the files that stay because somebody has changed them.
 
     Debian's own units of ``system`` members go on running: a server needs its clock.
@@ -67,7 +70,7 @@ def clear(ledger: Data, system: list[str], unmask: list[str]) -> list[str]:
     stop(ledger, [name for name in units if units[name] not in system])
     stop(ledger, [name for name in units if units[name] in system and UNIT_FILES + name in ledger["files"]])
     drop_tables()
-    left = [path for path, entry in ledger["files"].items() if not give_back(Path(path), entry["sha256"])]
+    left = [path for path, entry in ledger["files"].items() if not restore_former(Path(path), entry["sha256"])]
     if unmask:
         must(["systemctl", "unmask", "--quiet", "--", *unmask])
     must(["systemctl", "daemon-reload"])
@@ -80,12 +83,12 @@ def clear(ledger: Data, system: list[str], unmask: list[str]) -> list[str]:
 
 def drop_tables() -> None:
     """Remove our packet rules; some are made to outlive the unit that loads them."""
-    for words in map(str.split, ask(["nft", "list", "tables"])["stdout"].splitlines()):
+    for words in map(str.split, ask(["nft", "list", "tables"]).stdout.splitlines()):
         if words[-1].partition("_")[0] == "holdfast":
             must(["nft", "delete", *words])
 
 
-def give_back(path: Path, written: str) -> bool:
+def restore_former(path: Path, written: str) -> bool:
     """Make a file of ours what it was before us; return False for one that somebody has changed since."""
     former = FORMER / path.relative_to("/")
     if files.digest_of(path) not in ("", written, files.digest_of(former)):

@@ -5,9 +5,9 @@ import os
 import shutil
 
 from holdfast.host.files import make_folder, remove, replace, replacing
+from holdfast.host.ledger import LEDGER, read_ledger, write_ledger
 from holdfast.runner.onhost.archives import received
-from holdfast.runner.onhost.basics import Data
-from holdfast.runner.onhost.ledger import LEDGER, read_ledger, write_ledger
+from holdfast.runner.onhost.protocol import Data
 
 FOLDER = LEDGER.with_name("state")
 

@@ -4,11 +4,12 @@ import base64
 from pathlib import Path
 
 from holdfast.host.files import make_folder, remove, replace
-from holdfast.runner.onhost.basics import Data, must
-from holdfast.runner.onhost.ledger import read_ledger
+from holdfast.host.ledger import read_ledger
 from holdfast.runner.onhost.packages import install
+from holdfast.runner.onhost.processes import must
+from holdfast.runner.onhost.protocol import Data
 
-COPIED_S = 600.0
+COPY_TIMEOUT_S = 600.0
 
 
 def answer(request: Data) -> Data:
@@ -25,7 +26,7 @@ def answer(request: Data) -> Data:
         make_folder(target, 0o700, 0, 0)
         for path, content in request["files"].items():
             replace(Path(path), content.encode(), 0o600, 0, 0)
-        must(request["argv"], COPIED_S)
+        must(request["argv"], COPY_TIMEOUT_S)
         return {path.name: base64.b64encode(path.read_bytes()).decode() for path in target.iterdir()}
     finally:
         remove(folder)

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from holdfast.host.files import Refused
 from holdfast.runner.onhost import manifests, observe, units
-from holdfast.runner.onhost.basics import Data, Unanswered
+from holdfast.runner.onhost.processes import Unanswered
+from holdfast.runner.onhost.protocol import Data
 
 
 def answer(request: Data) -> Data:

@@ -67,7 +67,7 @@ def complaint(argv: list[str]) -> str:
     try:
         done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_TIMEOUT_S)
     except subprocess.TimeoutExpired:
-        return f"{' '.join(argv[:4])}: no end within {COMMAND_TIMEOUT_S:g} s"
+        return f"{' '.join(argv[:4])}: timed out after {COMMAND_TIMEOUT_S:g} s"
     except OSError as error:
         return f"{argv[0]}: {error.strerror}"
     if done.returncode == 0:

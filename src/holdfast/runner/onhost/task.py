@@ -10,8 +10,13 @@ import select
 import time
 from pathlib import Path
 
+from holdfast.host.commands import TIMED_OUT
+from holdfast.host.errors import Failed
 from holdfast.host.files import make_folder, remove, replace
-from holdfast.runner.onhost.basics import LOCK, Data, Failed, must, say, unit_facts
+from holdfast.host.ledger import APPLY_LOCK
+from holdfast.runner.onhost.processes import must
+from holdfast.runner.onhost.protocol import Data, say
+from holdfast.runner.onhost.systemd import unit_facts
 
 UNIT = "holdfast-task.service"
 # A failure is remembered until an operator has heard of it: who follows on the server may have lost theirs.
@@ -59,7 +64,7 @@ def start(request: Data) -> None:
         say(event="note", text=f"an interrupted run failed here: {ended(last)['words']}")
         must(FORGET)
     make_folder(FOLDER, 0o700, 0, 0)
-    if not (owner := LOCK.read_text()):
+    if not (owner := APPLY_LOCK.read_text()):
         raise Failed("nobody was heard here for half a minute, so this server has given the lock free: try again")
     note = json.loads(owner) | {"what": request["what"], "aloud": request.get("aloud", False)}
     replace(NOTE, json.dumps(note).encode(), 0o600, 0, 0)
@@ -103,7 +108,7 @@ def read_aloud(heard: int) -> int:
     return heard + len(whole)
 
 
-def wait_for_end(pid: int, limit_s: float) -> None:
+def wait_for_end(pid: int, timeout_s: float) -> None:
     """Wait until a process has ended, for so long at most."""
     try:
         process = os.pidfd_open(pid)
@@ -112,14 +117,14 @@ def wait_for_end(pid: int, limit_s: float) -> None:
         time.sleep(SETTLED_S)
         return
     try:
-        select.select([process], [], [], limit_s)
+        select.select([process], [], [], timeout_s)
     finally:
         os.close(process)
 
 
 def ended(last: Data) -> Data:
     """Return how the command ended, from the last state of its unit."""
-    code = 124 if last["Result"] == "timeout" else int(last["ExecMainStatus"])
+    code = TIMED_OUT if last["Result"] == "timeout" else int(last["ExecMainStatus"])
     words = " / ".join(written()[-LAST_LINES:]) or "it wrote nothing"
     return {"exit_code": code, "last": written()[-1:], "words": f"exit code {code}: {words}"}
 

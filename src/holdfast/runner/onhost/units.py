@@ -6,7 +6,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.runner.onhost.basics import Data, ask, must, unit_facts
+from holdfast.host.ledger import Ledger
+from holdfast.runner.onhost.processes import ask, must
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.systemd import unit_facts
 
 PROC, PACKAGES = Path("/proc"), Path("/var/lib/dpkg/info")
 # A template is no unit, and neither are the static ones that others start.
@@ -20,13 +23,13 @@ def state_of(packages: Mapping[str, Iterable[str]]) -> Data:
     """Return what `outdated` finds, and which of these units do not run."""
     names = sorted(packages)
     # `systemctl show` fetches every property of a unit, whichever are asked for: it takes five times as long.
-    states = ask(["systemctl", "is-active", "--", *names])["stdout"].split()
+    states = ask(["systemctl", "is-active", "--", *names]).stdout.split()
     idle = [name for name, state in zip(names, states, strict=False) if state in ("inactive", "failed")]
     facts = unit_facts([name for name in names if packages[name]], STARTED)
     return {"outdated": outdated(packages, facts), "idle": idle}
 
 
-def loose_units(ledger: Data) -> dict[str, list[str]]:
+def loose_units(ledger: Ledger) -> dict[str, list[str]]:
     """Return units that would start by themselves and came with packages of the application, by package."""
     of = {package: units_in(package) for package in ledger["masked"]}
     names = sorted({name for found in of.values() for name in found} - set(ledger["units"]))
@@ -105,7 +108,7 @@ def replaced_file(pid: str) -> str:
     return ""
 
 
-def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Data) -> list[Data]:
+def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) -> list[Data]:
     """Return services that run here, are not ours, and are in the way of the design.
 
     ``units`` and ``ports``: the names of units and the ports that members want for themselves, each with its member.
@@ -137,7 +140,7 @@ def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Data) ->
 
 def listeners() -> list[tuple[str, str]]:
     """Return the TCP ports that somebody listens on, each with the number of a process."""
-    lines = ask(["ss", "-Hltnp"])["stdout"].splitlines()
+    lines = ask(["ss", "-Hltnp"]).stdout.splitlines()
     found = (re.search(r":(\d+)\s+\S+\s+users:.*?pid=(\d+)", line) for line in lines)
     return sorted({(match[1], match[2]) for match in found if match})
 

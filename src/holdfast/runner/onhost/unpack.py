@@ -15,6 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
 
+from holdfast.host.errors import Failed
 from holdfast.host.files import (
     digest_of,
     flush,
@@ -30,20 +31,20 @@ from holdfast.host.files import (
     replacing,
     scratch,
 )
+from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.runner.onhost import manifests
 from holdfast.runner.onhost.archives import extract, received
-from holdfast.runner.onhost.basics import Data, Failed
-from holdfast.runner.onhost.ledger import make_room, read_ledger, write_ledger
 from holdfast.runner.onhost.pieces import BUNDLES, PIECE, PIECES, piece_name
+from holdfast.runner.onhost.protocol import Data
+from holdfast.runner.onhost.reserve import make_room
 
-ARCHIVES_KEPT = 5
 _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 
 
 def answer(request: Data) -> Data:
     """Unpack an archive of ``size_bytes`` into the directory ``path``, or one with a single ``piece`` beside it.
 
-    Or say which of the ``pieces`` are ``missing``, or damaged. Raises Failed.
+    ``keep``: how many archives stay. Or say which of the ``pieces`` are ``missing``, or damaged. Raises Failed.
     """
     path = Path(request["path"])
     pieces = path.parent / PIECES
@@ -88,7 +89,7 @@ def put(piece: Path, file: IO[bytes]) -> None:
                 raise Failed(f"{piece.name} has another content than its name says: build the release anew")
 
 
-def unpack(ledger: Data, part: Data, file: IO[bytes]) -> None:
+def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
     """Unpack an archive beside its place, then rename: it is there whole or not at all. A sound one there stays."""
     path = Path(part["path"])
     pieces = path.parent / PIECES
@@ -107,10 +108,10 @@ def unpack(ledger: Data, part: Data, file: IO[bytes]) -> None:
         if not spared and manifests.state_of(path, ""):
             put_in_place(ledger, part, fresh)
     ledger["archives"] = [*(each for each in ledger["archives"] if each != part["path"]), part["path"]]
-    forget_archives(ledger)
+    prune_archives(ledger, part["keep"])
 
 
-def put_in_place(ledger: Data, part: Data, fresh: Path) -> None:
+def put_in_place(ledger: Ledger, part: Data, fresh: Path) -> None:
     """Let a directory take the place of an archive; who runs from there is owed a restart before."""
     path = Path(part["path"])
     if manifests.is_live(path) and part["unit"]:
@@ -142,12 +143,12 @@ def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
     return names
 
 
-def forget_archives(ledger: Data) -> None:
-    """Remove the oldest archives of ours; never one that a link of ours points to, or that a newer one needs."""
+def prune_archives(ledger: Ledger, keep: int) -> None:
+    """Remove all but the newest ``keep`` archives; never one that is linked to, or that a newer one needs."""
     linked = {entry["sha256"] for entry in ledger["files"].values()}
     inner = [link for path in ledger["archives"] for link in Path(path).glob("*") if link.is_symlink()]
     linked |= {link_mark(str(link.readlink().parent)) for link in inner}
-    for path in ledger["archives"][:-ARCHIVES_KEPT]:
+    for path in ledger["archives"][:-keep]:
         if link_mark(path) not in linked:
             remove(Path(path))
             manifests.forget(Path(path))

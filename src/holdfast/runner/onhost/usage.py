@@ -5,11 +5,11 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.runner.onhost.basics import Data
+from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.units import PROC, pids, unit_of
 
 STAT = PROC / "stat"
-# A machine that is a control group has its own figures; elsewhere those of the kernel are the machine's.
+# A machine that is a control group has its own counters; elsewhere those of the kernel are the machine's.
 GROUP, KERNEL = Path("/sys/fs/cgroup"), PROC / "pressure"
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 

@@ -10,13 +10,15 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
+from holdfast.host.commands import DEVNULL, PIPE, started
+from holdfast.host.waiting import FOREVER
 from holdfast.runner.onhost import observe
-from holdfast.runner.onhost.basics import Data, say
 from holdfast.runner.onhost.neighbours import Neighbours
+from holdfast.runner.onhost.protocol import Data, say
 
 # A command that ended is started again after this time: a server that is down must not cost much, least of all while
 # others elect a new leader.
@@ -35,6 +37,7 @@ class Asker:
         self._argv = argv
         self._question = question.encode() + b"\n"
         self._process: subprocess.Popen[bytes] | None = None
+        self._running = ExitStack()
         self._asked_s: float | None = None
         self._text = b""
         self._retry_s = 0.0
@@ -56,7 +59,7 @@ class Asker:
         if self._process is None or self._process.stdin is None or self._asked_s is not None:
             return
         with suppress(OSError):
-            self._process.stdin.write(self._question)
+            os.write(self._process.stdin.fileno(), self._question)
             self._asked_s = now_s
 
     def hear(self, now_s: float) -> list[Any] | None:
@@ -75,18 +78,15 @@ class Asker:
 
     def stop(self) -> None:
         """End the command and forget what was asked."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.communicate()
+        self._running.close()
         self._process, self._asked_s, self._text = None, None, b""
 
     def _start(self, now_s: float) -> None:
         self._retry_s = now_s + RETRY_S  # When it cannot be started at all.
-        pipe = subprocess.PIPE
         with suppress(OSError):
-            self._process = subprocess.Popen(
-                self._argv, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, bufsize=0, cwd="/"
-            )
+            # It answers for as long as the drill lasts.
+            command = started(self._argv, FOREVER, stdin=PIPE, stderr=DEVNULL, cwd="/")
+            self._process = self._running.enter_context(command)
 
 
 class Post:

@@ -1,1 +1,1 @@
-"""Programs for servers: how a host keeps its certificates good."""
+"""Programs for servers: how a host renews its certificates."""
