@@ -8,10 +8,12 @@ import pytest
 
 from holdfast.cli.restore_releases import in_words
 from holdfast.components.app.service import before_release
-from holdfast.components.app.service.before_release import GAVE_WAY, HELD_UP, QUIET, Failed, File
+from holdfast.components.app.service.before_release import GAVE_WAY, HELD_UP, QUIET, File, Settings
 from holdfast.components.postgres.service.migrations import described, login_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
+from holdfast.host import files, records
+from holdfast.host.errors import Failed
 from holdfast.model import parts
 from holdfast.model.parts import Once
 from holdfast.model.spec import Source
@@ -24,7 +26,7 @@ layers:
 """
 RELEASE = "a" * 64
 DATABASE = "  database: {}\n"
-SETTINGS = {"database": "", "file": ""}
+SETTINGS = Settings("app", "app", "runner", "environment", database="", file="", longest_lock_s=1)
 
 
 def design(more: str = "") -> Design:
@@ -104,6 +106,19 @@ def test_what_failed_is_not_noted(
     with pytest.raises(Failed, match=why):
         tried(monkeypatch, tmp_path, *ends)
     assert File(tmp_path / ".released").read() == {}
+
+
+@pytest.mark.parametrize(("answer", "code"), [("sleep 60", 124), ("exit 2", 1), ("echo '{\"new\": 5}'", 0)])
+def test_a_database_that_hangs_has_not_said_that_it_is_still_to_do(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, answer: str, code: int
+) -> None:
+    monkeypatch.setattr(before_release, "QUERY_TIMEOUT_S", 0.2 if code == 124 else 60)
+    database, settings = tmp_path / "database", tmp_path / "settings"
+    files.replace(database, f"#!/bin/sh\n{answer}\n", 0o755)
+    records.write(settings, replace(SETTINGS, database=str(database)))
+    with pytest.raises(SystemExit) as end:
+        before_release.main(str(settings), "known", "new")
+    assert end.value.code == code
 
 
 def test_who_is_in_the_way_is_named() -> None:

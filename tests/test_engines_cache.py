@@ -11,7 +11,7 @@ import pytest
 from holdfast.components import valkey
 from holdfast.components.valkey.build import USERS
 from holdfast.components.valkey.probes import violations
-from holdfast.components.valkey.service import handover, sentinel, server
+from holdfast.components.valkey.service import sentinel, server, switchover
 from holdfast.components.valkey.service.cache import Cache, Facts
 from holdfast.components.valkey.spec import min_replicas, quorum, sentinel_hosts
 from holdfast.design.design import make_design
@@ -279,7 +279,7 @@ def test_a_primary_held_for_dead_waits_for_its_successor(tool: Tool) -> None:
 
 
 def test_a_primary_that_nobody_can_replace_leads_again(tool: Tool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "ELECTION_S", 0.3)
+    monkeypatch.setattr(server, "ELECTION_TIMEOUT_S", 0.3)
     tool.tell("10.5.0.2", "10.5.0.1", 4, "s_down,master")
     assert tool.follows() == ""
 
@@ -327,11 +327,11 @@ def test_the_sentinel_is_told_how_often_to_ask(tool: Tool) -> None:
     # The engine promotes no replica whose last answer is older than five pings; it looks once a second by then.
     assert int(str(values["ping-period"])) * 5 >= 1000 + 300
     assert int(str(values["info-period"])) < 1000
-    # Only with these is a short patience safe.
+    # Only with these is a short timeout safe.
     assert asked[1][3:7] == ("SENTINEL", "SET", "cache", "down-after-milliseconds")
 
 
-def test_a_handover_waits_for_the_one_that_takes_over_and_never_unpauses_a_primary(tool: Tool) -> None:
+def test_a_switchover_waits_for_the_one_that_takes_over_and_never_unpauses_a_primary(tool: Tool) -> None:
     said: list[str] = []
     lines = (
         "ip=10.5.0.2,port=6379,state=online,offset=90,lag=0",
@@ -358,7 +358,7 @@ def test_a_handover_waits_for_the_one_that_takes_over_and_never_unpauses_a_prima
         return "10.5.0.2 slave-priority 1".replace(" ", "\n")
 
     tool.ask = ask  # type: ignore[method-assign, assignment]
-    handover.handover(tool)
+    switchover.switch_over(tool)
     assert said[0] == "10.5.0.2 CONFIG SET replica-priority 1", "the one that is ahead takes over"
     assert [each for each in said if "SENTINEL REPLICAS" not in each] == [
         "10.5.0.2 CONFIG SET replica-priority 1",

@@ -116,14 +116,14 @@ def test_the_cluster_a_member_joins_is_the_one_that_is() -> None:
 
 
 def test_what_a_member_has_voted_for_is_in_its_log(tmp_path: Path) -> None:
-    has_log = script("etcd", "start")["has_log"]
-    assert not has_log(tmp_path)
+    has_wal = script("etcd", "start")["has_wal"]
+    assert not has_wal(tmp_path)
     log = tmp_path / "member" / "wal"
     log.mkdir(parents=True)
     (log / "0.tmp").touch()
-    assert not has_log(tmp_path)
+    assert not has_wal(tmp_path)
     (log / "0000000000000000-0000000000000000.wal").touch()
-    assert has_log(tmp_path)
+    assert has_wal(tmp_path)
 
 
 def test_two_raft_leaders_are_a_violation_in_one_term_only() -> None:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.etcd.service.stop import STATUS, TRANSFER, hand_over
+from holdfast.components.etcd.service.stop import STATUS, TRANSFER, transfer_leadership
 
 OWN, B, C = "https://a:2379", "https://b:2379", "https://c:2379"
 
@@ -31,29 +31,29 @@ class Members:
 
 def test_the_lead_goes_to_the_first_that_follows() -> None:
     members = Members(a="a", b="a", c="a")
-    assert hand_over(OWN, [B, C], members.ask) == f"the lead went to {B}"
+    assert transfer_leadership(OWN, [B, C], members.ask) == f"leadership was transferred to {B}"
     assert members.moved == [(OWN, f"number of {B}")]
 
 
 @pytest.mark.parametrize("b", [None, "c"], ids=["is away", "follows another"])
 def test_the_lead_does_not_go_to_one_that(b: str | None) -> None:
     members = Members(a="a", b=b, c="a")
-    assert hand_over(OWN, [B, C], members.ask) == f"the lead went to {C}"
+    assert transfer_leadership(OWN, [B, C], members.ask) == f"leadership was transferred to {C}"
 
 
 def test_the_lead_does_not_go_to_one_that_may_not_vote() -> None:
     members = Members(a="a", b="a")
     members.learners = {B}
-    assert "no other member can lead" in hand_over(OWN, [B], members.ask)
+    assert "no other member can lead" in transfer_leadership(OWN, [B], members.ask)
     assert members.moved == []
 
 
 def test_a_follower_has_nothing_to_hand_over() -> None:
     members = Members(a="b", b="b")
-    assert hand_over(OWN, [B], members.ask) == "another member leads"
+    assert transfer_leadership(OWN, [B], members.ask) == "another member leads"
     assert members.moved == []
 
 
 def test_a_member_that_does_not_answer_is_just_stopped() -> None:
     with pytest.raises(ConnectionRefusedError):
-        hand_over(OWN, [B], Members(a=None, b="a").ask)
+        transfer_leadership(OWN, [B], Members(a=None, b="a").ask)

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.cli.logs import _moment, units_of
 from holdfast.components.victorialogs.search import condition, read_lines
-from holdfast.components.victorialogs.service.upkeep import missing, moment, span
+from holdfast.components.victorialogs.service.upkeep import missing, span, timestamp
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError, UsageError
@@ -112,8 +112,8 @@ def test_a_server_gets_the_lines_that_the_other_one_has_more_often() -> None:
 
 
 def test_a_span_has_its_begin_and_not_its_end() -> None:
-    begin_s = moment("2026-12-18T14:00:00Z")
-    assert moment("2026-12-18T14:00:00.25Z") == begin_s + 0.25
+    begin_s = timestamp("2026-12-18T14:00:00Z")
+    assert timestamp("2026-12-18T14:00:00.25Z") == begin_s + 0.25
     expected = '_time:[2026-12-18T14:00:00.000000Z, 2026-12-18T15:00:00.000000Z) host:="a" file:="http"'
     assert span(("a", "http"), begin_s, begin_s + 3600) == expected
 

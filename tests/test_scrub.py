@@ -35,26 +35,26 @@ def test_equal_copies_do_not_differ_and_no_link_is_followed(mounts: Mounts) -> N
 
 @pytest.mark.parametrize("text", ["", "who", "wrong"])
 def test_other_contents_are_found(mounts: Mounts, text: str) -> None:
-    (mounts.copies["b"] / "app/2026/picture").write_text(text)
+    (mounts.bricks["b"] / "app/2026/picture").write_text(text)
     assert differing(mounts) == ["app/2026/picture"]
 
 
 def test_what_only_some_copies_have_is_found(mounts: Mounts) -> None:
-    (mounts.copies["a"] / "app/2026/picture").unlink()
-    (mounts.copies["c"] / "app/.glusterfs").mkdir()
+    (mounts.bricks["a"] / "app/2026/picture").unlink()
+    (mounts.bricks["c"] / "app/.glusterfs").mkdir()
     assert differing(mounts) == ["app/.glusterfs", "app/2026/picture"]
 
 
 def test_a_file_that_is_not_healed_is_reported(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
     monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
-    (mounts.copies["c"] / "app/2026/picture").write_text("")
+    (mounts.bricks["c"] / "app/2026/picture").write_text("")
     assert comparison.scrub(mounts) == ([], ["app/2026/picture"])
 
 
 def test_a_file_that_is_healed_late_is_not_given_up(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(comparison, "PAUSE_S", 0.01)
-    picture = mounts.copies["a"] / "app/2026/picture"
+    picture = mounts.bricks["a"] / "app/2026/picture"
     picture.write_text("")
     threading.Timer(0.5, picture.write_text, ["whole"]).start()
     assert comparison.scrub(mounts) == (["app/2026/picture"], [])
@@ -112,7 +112,7 @@ def test_a_scrub_removes_only_what_was_never_created(mounts: Mounts, monkeypatch
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
     monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
     monkeypatch.setattr(handles, "GFID", "user.gfid")
-    own, other = mounts.copies["a"] / "app", mounts.copies["b"] / "app"
+    own, other = mounts.bricks["a"] / "app", mounts.bricks["b"] / "app"
     for folder in ("folder", "full-folder"):
         (own / folder).mkdir()
     for file in ("file", "with-id", "on-two", "full-folder/file"):

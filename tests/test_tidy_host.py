@@ -93,6 +93,7 @@ DOES_IT_ITSELF = {
 # Who sleeps in a loop by itself, each with its reason.
 PACES_ITSELF = {
     **DOES_IT_ITSELF,
+    "components/app/service/before_release.py": "a backoff: it announces each pause, and a list of them ends it",
 }
 
 

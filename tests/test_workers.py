@@ -12,6 +12,7 @@ from holdfast.components.app.service.single import begun, ended, following
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
+from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 from holdfast.model.probes import Output, State
@@ -126,6 +127,13 @@ def test_each_says_how_long_it_needs_to_end() -> None:
     assert read_single(told(busy={"clean": 7200})).busy == {"job clean": 7200.0}
 
 
+def test_a_guard_that_cannot_kill_its_workers_ends(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Its unit then kills them."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(Failed, match="systemctl"):
+        single.systemctl("kill", "nothing.service")
+
+
 @pytest.mark.parametrize(("result", "again"), [("stopped", True), ("success", False), ("exit-code", False)])
 def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
     monkeypatch: pytest.MonkeyPatch, result: str, again: bool
@@ -140,7 +148,9 @@ def test_a_job_that_a_release_cut_off_runs_again_right_after_it(
         def write(self, _name: str, _text: str) -> None:
             """Nobody asks for it."""
 
-    settings = {"jobs": {"clean": {"at": "03:00", "unit": "app-job-clean.service"}}}
+    settings = single.Settings(
+        "k", "a", "", "", [], "t", [], {"clean": single.Job("03:00", "app-job-clean.service", 60)}
+    )
     assert single.overdue(Store(), settings) == (["app-job-clean.service"] if again else [])  # type: ignore[arg-type]
 
 

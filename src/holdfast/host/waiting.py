@@ -35,3 +35,14 @@ def wait_until(what: str, condition: Callable[[], T | None], timeout_s: float, i
         if found := condition():
             return found
     raise TimedOut(f"timed out after {timeout_s:g} s waiting for {what}")
+
+
+def retried(act: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float) -> T:
+    """Return the result of the first call that raises none of ``errors``. At the timeout, raises the last of them."""
+    last: Exception
+    for _ in polls(timeout_s, interval_s):
+        try:
+            return act()
+        except errors as error:
+            last = error
+    raise last

@@ -1,4 +1,4 @@
-"""The folder on one host: a copy of its files where one is kept, and what mounts it."""
+"""The folder on one host: its brick, if it has one, and what mounts it."""
 
 import json
 from collections.abc import Iterator
@@ -13,8 +13,8 @@ from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 
-# That of a copy is below those that the kernel gives to outgoing connections.
-PORT, COPY_PORT = 24007, 24010
+# That of a brick is below those that the kernel gives to outgoing connections.
+PORT, BRICK_PORT = 24007, 24010
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
 UPKEEP, SCRUB = "holdfast-files-upkeep", "holdfast-files-scrub.service"
@@ -23,13 +23,13 @@ FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
-    *("handles", "comparison", "scrubbing", "daemon", "status", "__main__"),
+    *("handles", "comparison", "scrubbing", "glusterd", "status", "__main__"),
 )
 PROGRAM = f"{LIBRARY}/gluster-tool"
 # On the server's own disk.
-COPIES = "/var/lib/files"
+BRICKS = "/var/lib/files"
 VOLUMES = "/var/lib/glusterd/vols"
-# The engine runs them on every server: one before the volume gets a new copy, one some seconds after.
+# The engine runs them on every server: one before the volume gets a new brick, one some seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
 MADE_WITHIN_S = 240.0
@@ -65,7 +65,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers the mounted folder to applications on the same host; its servers talk to all members."""
     keeps = host.name in layer.hosts
-    ports = (PORT, COPY_PORT) if keeps else ()
+    ports = (PORT, BRICK_PORT) if keeps else ()
     return Declaration(
         offers=(Offer(SharedFolderTerms(MOUNT), PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -110,7 +110,7 @@ def _facts(context: Context) -> str:
         "volume": layer.name,
         "own": context.host.name,
         "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{name}")) for host in layer.hosts},
-        "copy": f"{COPIES}/{layer.name}",
+        "copy": f"{BRICKS}/{layer.name}",
         "mounted": mounted(layer.name),
         # A site of one server has no replicas, and the engine refuses their options.
         "options": {key: text for key, text in OPTIONS.items() if layer.hosts[1:] or not key.startswith("cluster.")},
@@ -121,9 +121,9 @@ def _facts(context: Context) -> str:
 def _server() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
     yield Package("iproute2")
-    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=COPY_PORT)
+    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
-    drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM, copy_port=COPY_PORT)
+    drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM, copy_port=BRICK_PORT)
     yield File(f"{UNITS}/{SERVER}.d/holdfast.conf", drop_in, unit=SERVER, effect=Effect.RESTART)
     for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
@@ -171,10 +171,10 @@ def _folders(context: Context) -> Iterator[Part]:
 
 
 def data(context: Context) -> tuple[str, ...]:
-    """Return the folder with this host's copy of the files, if it keeps one."""
-    return (f"{COPIES}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()
+    """Return the folder of this host's brick, if it has one."""
+    return (f"{BRICKS}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()
 
 
 def expel(_context: Context, host: Host) -> tuple[str, ...]:
-    """Return the command that takes the copy of a host out of the volume."""
+    """Return the command that takes the brick of a host out of the volume."""
     return (PROGRAM, "expel", host.name)

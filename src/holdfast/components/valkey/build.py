@@ -7,16 +7,16 @@ from holdfast.components.valkey.spec import min_replicas, options_of, quorum, se
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, value
-from holdfast.model.programs import launcher, package
+from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.task import Task, leaves
-from holdfast.model.templates import render
+from holdfast.model.templates import program, render
 from holdfast.model.terms import CacheTerms
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
-PACKAGE, MODULES = "cache_tool", ("__init__", "cache", "handover", "sentinel", "server", "watch")
+PACKAGE, MODULES = "cache_tool", ("__init__", "cache", "sentinel", "server", "watch")
 USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
@@ -38,7 +38,7 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
 def _terms(names: Names) -> CacheTerms:
     # Deleting what is not there changes nothing, but only a primary that accepts writes answers it:
     # a replica refuses, and so does a primary that was cut off or replaced and has no replica left.
-    # QUIT in the same breath: after a refusal the connection ends instead of the checker's patience.
+    # QUIT in the same breath: after a refusal the connection ends at once, not at the checker's timeout.
     checks = ((f"AUTH probe {value(names.secret('probe'))}", "+OK"), (f"DEL {CHECK_KEY}\r\nQUIT", ":0"))
     return CacheTerms(scheme="rediss", user="app", secret=names.secret("app"), checks=checks)
 
@@ -51,6 +51,8 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("valkey-tools"),
         File(names.facts, _facts(context), mode=0o600, sensitive=True),
         *package(__package__, PACKAGE, (*MODULES, *(("flush",) if context.spec.sites else ()))),
+        # Under its old name: apply calls it on the primary before it updates the files there.
+        File(f"{LIBRARY}/{PACKAGE}/handover.py", program(__package__, "switchover")),
         launcher("cache-tool", f"{PACKAGE}."),
         File(names.script("probe"), _probe(context), mode=0o755),
         File(names.probe_password, f"REDISCLI_AUTH={value(names.secret('probe'))}\n", mode=0o600, sensitive=True),
@@ -68,7 +70,7 @@ def _flush(names: Names) -> tuple[Part, ...]:
 
 
 def switchover(context: Context, to_host: str) -> Task:
-    """Hand the lead to a replica ("": to any) without losing an accepted write."""
+    """Return the task that promotes a replica ("": any) without losing an acknowledged write."""
     target = (context.spec.host(to_host).address,) if to_host else ()
     return Task(
         context.member,

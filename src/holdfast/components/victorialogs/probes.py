@@ -8,7 +8,7 @@ from holdfast.model.probes import REQUEST_S, Probe
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask it for its own figures."""
+    """Ask it for its own metrics."""
     url = f"https://{context.host.name}:{PORT}/metrics"
     ask = ("curl", "--config", f"{FOLDER}/curl", url)
     return (Probe("metrics", ask, read_metrics, (UNIT,), REQUEST_S), aside(DAYS, UNIT))

@@ -13,30 +13,46 @@ time with them when they are restored, and what is missing then is done again.
 
 import json
 import os
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any
+
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.waiting import FOREVER, retried
 
 # A migration that gave way to others is tried again after so many seconds.
 PAUSES_S = (5, 10, 20, 30, 45, 60, 60, 60, 60)
-# How who watches over it at the database ends: nothing to tell, it gave way, it kept customers waiting.
+# Exit codes of the watcher at the database: nothing to tell, it gave way, it kept customers waiting.
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
-NOTED_S = 60
-Data = dict[str, Any]
+# How long the database may take to answer, and how long it may refuse the note.
+QUERY_TIMEOUT_S, NOTE_TIMEOUT_S = 120.0, 60.0
 
 
-class Failed(Exception):
-    """It was not done; the message says why."""
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """``runner`` starts a command as the application, with the variables in the file ``environment``.
+
+    ``database``: the program that keeps notes in its database; if that is "", they are in ``file``.
+    """
+
+    application: str
+    user: str
+    runner: str
+    environment: str
+    database: str
+    file: str
+    longest_lock_s: int
 
 
 def main(path: str, verb: str, *rest: str) -> None:
     """Do what the words ask for."""
-    settings: Data = json.loads(Path(path).read_text())
-    notes = Notes(settings) if settings["database"] else File(Path(settings["file"]))
+    settings = records.parse(Settings, Path(path).read_text())
+    notes = Notes(settings) if settings.database else File(Path(settings.file))
     try:
         if verb == "known":
             sys.exit(0 if rest[0] in notes.read() else "not done yet")
@@ -49,7 +65,9 @@ def main(path: str, verb: str, *rest: str) -> None:
         else:
             sys.exit(__doc__)
     except Failed as error:
-        sys.exit(str(error))
+        print(error, file=sys.stderr)
+        # A database that does not answer has not said "not done yet".
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)
 
 
 class File:
@@ -101,14 +119,13 @@ def as_owner(folder: Path) -> Iterator[None]:
 class Notes:
     """Notes in the application's database, kept there by a program that knows its engine."""
 
-    def __init__(self, settings: Data) -> None:
-        self.argv = (settings["database"], settings["environment"], settings["user"])
-        self.name = settings["application"]
+    def __init__(self, settings: Settings) -> None:
+        self.argv = (settings.database, settings.environment, settings.user)
+        self.name = settings.application
 
     def read(self) -> dict[str, float]:
         """Return when it was done, by release. Raises Failed when the database does not answer."""
-        found: dict[str, float] = json.loads(self._ask("list", self.name))
-        return found
+        return records.parse(dict[str, float], self._ask("list", self.name))
 
     def add(self, release: str) -> None:
         """Note that it was done for a release now. Raises Failed."""
@@ -119,13 +136,10 @@ class Notes:
         return self._ask("now").strip()
 
     def _ask(self, *words: str) -> str:
-        done = subprocess.run([*self.argv, *words], capture_output=True, text=True, errors="replace")
-        if done.returncode:
-            raise Failed(done.stderr.strip() or f"{self.argv[0]}: exit code {done.returncode}")
-        return done.stdout
+        return commands.run((*self.argv, *words), QUERY_TIMEOUT_S, stretch=True).checked()
 
 
-def run(settings: Data, notes: Notes | File, release: str, folder: str, command: str) -> None:
+def run(settings: Settings, notes: Notes | File, release: str, folder: str, command: str) -> None:
     """Run the command unless it was done, again when it gave way to others, and note its end. Raises Failed."""
     if release in notes.read():
         print("it was done already")
@@ -139,23 +153,25 @@ def run(settings: Data, notes: Notes | File, release: str, folder: str, command:
             break
         if not pause_s:
             raise Failed("others were in its way each time: end them, or release later")
-        say(f"it gave way, so that nobody waits; it begins again in {pause_s} s")
+        print(f"it gave way, so that nobody waits; it begins again in {pause_s} s", flush=True)
         time.sleep(pause_s)
     if code:
         raise Failed(f"it failed: exit code {code}")
-    patiently(lambda: notes.add(release))
+    retried(lambda: notes.add(release), (Failed,), NOTE_TIMEOUT_S, interval_s=1)
 
 
-def once(settings: Data, notes: Notes | File, folder: str, command: str) -> tuple[int, int]:
+def once(settings: Settings, notes: Notes | File, folder: str, command: str) -> tuple[int, int]:
     """Run the command once; return its exit code, and that of who watches over it meanwhile."""
-    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings["environment"], "HOLDFAST_UNIT": own_unit()}
-    argv = [settings["runner"], folder, "sh", "-ec", command]
+    environment = os.environ | {"HOLDFAST_ENVIRONMENT": settings.environment, "HOLDFAST_UNIT": own_unit()}
+    argv = [settings.runner, folder, "sh", "-ec", command]
+    # The timeout is that of the unit in which this runs.
+    migrate = partial(commands.run, argv, FOREVER, env=environment, stdout=None, stderr=None)
     if isinstance(notes, File):
-        return subprocess.run(argv, env=environment).returncode, QUIET
+        return migrate().exit_code, QUIET
     # By the database's own clock: what begins there from now on may be the command's.
-    watch = [*notes.argv, "watch", notes.now(), str(settings["longest_lock_s"])]
-    with subprocess.Popen(watch, stdin=subprocess.PIPE) as watcher:
-        code = subprocess.run(argv, env=environment).returncode
+    watch = [*notes.argv, "watch", notes.now(), str(settings.longest_lock_s)]
+    with commands.started(watch, FOREVER, stdin=commands.PIPE, stdout=None, stderr=None) as watcher:
+        code = migrate().exit_code
         assert watcher.stdin
         watcher.stdin.close()
         return code, watcher.wait()
@@ -165,24 +181,6 @@ def own_unit() -> str:
     """Return the unit that this runs in: the command ends when that does. "" for none."""
     name = Path("/proc/self/cgroup").read_text().strip().rpartition("/")[2]
     return name if name.endswith(".service") else ""
-
-
-def patiently(act: Callable[[], None]) -> None:
-    """Do what a database may refuse for a moment. Raises Failed."""
-    until = time.monotonic() + NOTED_S
-    while True:
-        try:
-            act()
-            return
-        except Failed:
-            if time.monotonic() > until:
-                raise
-            time.sleep(1)
-
-
-def say(text: str) -> None:
-    """Tell whoever follows this."""
-    print(text, flush=True)
 
 
 if __name__ == "__main__":

@@ -11,38 +11,60 @@ import json
 import os
 import signal
 import socket
-import subprocess
 import sys
 import threading
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
+from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError, Gateway, decoded, encoded
 from holdfast.host.peers import credentials
+from holdfast.host.waiting import FOREVER
 
 Data = dict[str, Any]
 # A lease ends so long after its last renewal; so often it is renewed; so long after the last one all is killed.
-# (A try takes `PATIENCE_S` for each member of the dcs.)
-LEASE_S, RENEW_S, GIVE_UP_S = 10, 2.0, 5.0
+# (A try takes `REQUEST_TIMEOUT_S` for each member of the dcs.)
+LEASE_S, RENEW_S, FENCE_AFTER_S = 10, 2.0, 5.0
 # So often the others look whether they are needed.
-LOOK_S = 2.0
-PATIENCE_S = 0.6
+POLL_S = 2.0
+REQUEST_TIMEOUT_S, CALENDAR_TIMEOUT_S = 0.6, 60.0
 # What is told of units.
 ASKED = "Id,ActiveState,SubState,NRestarts,ExecMainStatus"
 # How a job ended that a release, or another restart, did not wait for any longer.
 STOPPED = "stopped"
 
 
+class Job(NamedTuple):
+    """A scheduled job: its calendar expression, its unit, and how long a restart waits for it."""
+
+    at: str
+    unit: str
+    stop_within_s: int
+
+
+class Settings(NamedTuple):
+    """The ``key`` in the dcs and the way there, and the ``target`` with the ``units`` that run on one host only."""
+
+    key: str
+    host: str
+    tls: str
+    gateway: str
+    endpoints: list[str]
+    target: str
+    units: list[str]
+    jobs: dict[str, Job]
+
+
 class Store(Gateway):
     """The dcs, as far as it is needed here."""
 
-    def __init__(self, settings: Data) -> None:
-        folder = settings["tls"]
+    def __init__(self, settings: Settings) -> None:
         # Certificates are read anew for each connection.
         super().__init__(
-            settings["endpoints"], settings["gateway"], lambda: credentials(folder), timeout_s=PATIENCE_S
+            settings.endpoints, settings.gateway, lambda: credentials(settings.tls), timeout_s=REQUEST_TIMEOUT_S
         )
         self.settings = settings
 
@@ -51,9 +73,9 @@ class Store(Gateway):
         if self.read("host"):
             return ""
         lease = str(self.post("/lease/grant", {"TTL": LEASE_S})["ID"])
-        key = encoded(f"{self.settings['key']}/host")
+        key = encoded(f"{self.settings.key}/host")
         free = {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
-        put = {"request_put": {"key": key, "value": encoded(self.settings["host"]), "lease": lease}}
+        put = {"request_put": {"key": key, "value": encoded(self.settings.host), "lease": lease}}
         if self.post("/kv/txn", {"compare": [free], "success": [put]}).get("succeeded"):
             return lease
         self.post("/lease/revoke", {"ID": lease})
@@ -66,17 +88,19 @@ class Store(Gateway):
 
     def read(self, name: str) -> str:
         """Return what stands under a name, "" for nothing. Raises DcsError."""
-        found = self.post("/kv/range", {"key": encoded(f"{self.settings['key']}/{name}")}).get("kvs", [])
+        found = self.post("/kv/range", {"key": encoded(f"{self.settings.key}/{name}")}).get("kvs", [])
         return decoded(found[0].get("value", "")) if found else ""
 
     def write(self, name: str, text: str) -> None:
         """Write something under a name. Raises DcsError."""
-        self.post("/kv/put", {"key": encoded(f"{self.settings['key']}/{name}"), "value": encoded(text)})
+        self.post("/kv/put", {"key": encoded(f"{self.settings.key}/{name}"), "value": encoded(text)})
 
 
 def systemctl(*words: str) -> str:
-    """Run systemctl and return what it says."""
-    return subprocess.run(("systemctl", *words), capture_output=True, text=True, check=False).stdout
+    """Run systemctl and return its output. Raises Failed if it cannot start: the guard's end then kills all units."""
+    # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
+    done = commands.systemctl(*words, timeout_s=FOREVER)
+    return done.checked() if done.exit_code == commands.NOT_FOUND else done.stdout
 
 
 def notify(text: str) -> None:
@@ -88,17 +112,16 @@ def notify(text: str) -> None:
 
 def say(text: str) -> None:
     """Write a line to the journal."""
-    sys.stdout.write(f"{text}\n")
-    sys.stdout.flush()
+    print(text, flush=True)
 
 
-def watch(settings: Data) -> None:
-    """Be the one whenever nobody else is, until this service ends."""
+def watch(settings: Settings) -> None:
+    """Take the lease whenever nobody else has it, until this service ends."""
     store, over = Store(settings), threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: over.set())
     # What a guard before this one left: another host may have begun already.
-    systemctl("kill", "--signal=KILL", *settings["units"])
-    systemctl("stop", settings["target"])
+    systemctl("kill", "--signal=KILL", *settings.units)
+    systemctl("stop", settings.target)
     notify("READY=1")
     while not over.is_set():
         notify("WATCHDOG=1")
@@ -106,14 +129,14 @@ def watch(settings: Data) -> None:
             asked = time.monotonic()
             if lease := store.take():
                 hold(store, settings, lease, asked, over)
-        over.wait(LOOK_S)
+        over.wait(POLL_S)
 
 
-def hold(store: Store, settings: Data, lease: str, renewed: float, over: threading.Event) -> None:
+def hold(store: Store, settings: Settings, lease: str, renewed: float, over: threading.Event) -> None:
     """Run all that runs once, for as long as the lease is ours."""
-    say("this host runs what runs once in the cluster")
+    say("this host runs the single workers and jobs now")
     late = overdue(store, settings)
-    systemctl("start", "--no-block", settings["target"], *late)
+    systemctl("start", "--no-block", settings.target, *late)
     while not over.wait(RENEW_S):
         notify("WATCHDOG=1")
         asked = time.monotonic()
@@ -121,33 +144,33 @@ def hold(store: Store, settings: Data, lease: str, renewed: float, over: threadi
             renewed = asked if store.renew(lease) else 0.0
         except DcsError as error:
             say(str(error))
-        if time.monotonic() - renewed > GIVE_UP_S:
-            say("another host may take over: all is killed here")
-            systemctl("stop", "--no-block", settings["target"])
-            systemctl("kill", "--signal=KILL", *settings["units"])
-            systemctl("stop", settings["target"], *settings["units"])
+        if time.monotonic() - renewed > FENCE_AFTER_S:
+            say("cannot renew the lease: killing the single workers and jobs before another host takes over")
+            systemctl("stop", "--no-block", settings.target)
+            systemctl("kill", "--signal=KILL", *settings.units)
+            systemctl("stop", settings.target, *settings.units)
             return
-    systemctl("stop", settings["target"], *settings["units"])
+    systemctl("stop", settings.target, *settings.units)
     with suppress(DcsError):
         store.post("/lease/revoke", {"ID": lease})
 
 
-def overdue(store: Store, settings: Data) -> list[str]:
+def overdue(store: Store, settings: Settings) -> list[str]:
     """Return the units of jobs that are due now; say which job died with its host.
 
-    Their time came while no host was the one, or a release cut them off.
+    Their time came while no host had the lease, or a release cut them off.
     """
     found, now = [], datetime.now(UTC)
-    for name, job in settings["jobs"].items():
+    for name, job in settings.jobs.items():
         last = json.loads(store.read(f"jobs/{name}") or "{}")
         if last.get("began") and not last.get("ended"):
             last |= {"ended": now.isoformat(), "result": "cut off"}
             say(f"job {name} was cut off on {last['host']}")
         if last.get("result") == STOPPED:
             say(f"job {name} was cut off on {last['host']} by a restart: it runs again")
-            found.append(job["unit"])
-        elif last and following(job["at"], datetime.fromisoformat(last["due"])) < now:
-            found.append(job["unit"])
+            found.append(job.unit)
+        elif last and following(job.at, datetime.fromisoformat(last["due"])) < now:
+            found.append(job.unit)
         else:
             last["due"] = now.isoformat()
         store.write(f"jobs/{name}", json.dumps(last))
@@ -157,7 +180,7 @@ def overdue(store: Store, settings: Data) -> list[str]:
 def following(calendar: str, after: datetime) -> datetime:
     """Return when a schedule is due for the first time after a moment; far away when it never is."""
     argv = ("systemd-analyze", "calendar", f"--base-time={after:%Y-%m-%d %H:%M:%S} UTC", calendar)
-    told = subprocess.run(argv, capture_output=True, text=True, check=False, env={**os.environ, "TZ": "UTC"}).stdout
+    told = commands.run(argv, CALENDAR_TIMEOUT_S, env=os.environ | {"TZ": "UTC"}).stdout
     for line in told.splitlines():
         words = line.split()
         if line.strip().startswith("Next elapse:") and len(words) >= 5:
@@ -165,16 +188,16 @@ def following(calendar: str, after: datetime) -> datetime:
     return datetime.max.replace(tzinfo=UTC)
 
 
-def note(settings: Data, event: str, name: str) -> None:
+def note(settings: Settings, event: str, name: str) -> None:
     """Write down that a job began or ended, and how."""
-    store, now, calendar = Store(settings), datetime.now(UTC), settings["jobs"][name]["at"]
+    store, now, calendar = Store(settings), datetime.now(UTC), settings.jobs[name].at
     with suppress(DcsError):
         known: Data = json.loads(store.read(f"jobs/{name}") or "{}")
         if event == "began":
-            known = begun(known, calendar, now) | {"host": settings["host"]}
+            known = begun(known, calendar, now) | {"host": settings.host}
         else:
             how = {"result": os.environ.get("SERVICE_RESULT", ""), "status": os.environ.get("EXIT_STATUS", "")}
-            if is_stopping(settings["target"]):
+            if is_stopping(settings.target):
                 how["result"] = STOPPED
             known |= ended(known, calendar, now) | how
         store.write(f"jobs/{name}", json.dumps(known))
@@ -197,23 +220,22 @@ def ended(last: Data, calendar: str, now: datetime) -> Data:
     return {"ended": now.isoformat()} | ({"left_out": due.isoformat()} if due < now else {})
 
 
-def status(settings: Data) -> Data:
-    """Return who is the one, how its units are when it is this host, and how each job ended last."""
+def status(settings: Settings) -> Data:
+    """Return who has the lease, how its units are when it is this host, and how each job ended last."""
     store = Store(settings)
     host = store.read("host")
-    units = settings["units"] if host == settings["host"] else []
+    units = settings.units if host == settings.host else []
     states = systemctl("show", f"--property={ASKED}", *units).split("\n\n") if units else []
     told = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in states]
-    jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings["jobs"]}
+    jobs = {name: json.loads(store.read(f"jobs/{name}") or "{}") for name in settings.jobs}
     active = {each["Id"] for each in told if each["ActiveState"] in ("activating", "active")}
-    busy = {name: job["stop_within_s"] for name, job in settings["jobs"].items() if job["unit"] in active}
-    return {"host": host, "here": host == settings["host"], "units": told, "jobs": jobs, "busy": busy}
+    busy = {name: job.stop_within_s for name, job in settings.jobs.items() if job.unit in active}
+    return {"host": host, "here": host == settings.host, "units": told, "jobs": jobs, "busy": busy}
 
 
 def main() -> None:
     """Do what the words say."""
-    with open(sys.argv[1]) as file:  # noqa: PTH123
-        settings = json.load(file)
+    settings = records.parse(Settings, Path(sys.argv[1]).read_text())
     if sys.argv[2:3] == ["status"]:
         try:
             say(json.dumps(status(settings)))

@@ -12,20 +12,23 @@ import os
 import pwd
 import re
 import shutil
-import subprocess
 import sys
 import time
 from pathlib import Path
 
+from holdfast.host import commands
+
 # Data are well, and may not be read or written now.
 NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
 LINES = 300
+# A test reads the data, however much that is.
+JOURNAL_TIMEOUT_S, TEST_TIMEOUT_S = 120.0, 86400.0
 
 
 def last_words(unit: str) -> list[str]:
     """Return what the unit's own programs wrote the last time that it ran."""
     argv = ["journalctl", f"--unit={unit}", "--output=json", "--quiet", f"--lines={LINES}"]
-    journal = subprocess.run(argv, capture_output=True, text=True, errors="replace", check=False).stdout
+    journal = commands.run(argv, JOURNAL_TIMEOUT_S).stdout
     runs = [
         (each.get("_SYSTEMD_INVOCATION_ID"), each.get("MESSAGE")) for each in map(json.loads, journal.splitlines())
     ]
@@ -43,9 +46,10 @@ def named(words: list[str], there: list[str]) -> list[str]:
     return [name for name in there if any(re.search(rf"(?<![\w-]){re.escape(name)}\b", each) for each in words)]
 
 
-def failing(test: str, folder: Path, there: list[str]) -> list[str]:
-    """Return what fails a test."""
-    return [each for each in there if test and subprocess.run((test, folder / each), capture_output=True).returncode]
+def fails(test: str, path: Path) -> bool:
+    """Tell whether data fail a test. Raises TimedOut, and OSError if it cannot start: that says nothing of them."""
+    with commands.started((test, path), TEST_TIMEOUT_S, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
+        return process.wait() != 0
 
 
 def become(user: str, aside: Path) -> None:
@@ -67,7 +71,8 @@ def main(unit: str, user: str, path: str, said: str, test: str, *names: str) -> 
         return
     become(user, aside)
     there = sorted(each.name for each in folder.iterdir())
-    for name in named(words, there) or failing(test, folder, there) or [each for each in names if each in there]:
+    damaged = named(words, there) or [each for each in there if test and fails(test, folder / each)]
+    for name in damaged or [each for each in names if each in there]:
         for old in aside.glob(f"{name}.*"):
             # One of each is enough to look into, and an engine that damages its data each time fills no disk.
             shutil.rmtree(old) if old.is_dir() else old.unlink()

@@ -7,10 +7,11 @@ again, the file is made anew. ``check`` says what is due, and what fills the dis
 """
 
 import os
-import subprocess
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+
+from holdfast.host import commands
 
 MOUNTS = Path("/proc/self/mounts")
 # On the disk of the ledger, which an apply has to write.
@@ -24,9 +25,7 @@ MOST_MIB = 1024
 SHARE, LEFT = 20, 4
 # So much room, in reserves, lets one be made: it must not fill the disk itself.
 ROOMY = 3
-LOOK_S = 12.0
-# Exit code of `timeout`.
-LATE = 124
+DU_TIMEOUT_S = 12.0
 # They hold nine of ten files, so looking at them takes longest, and fill no disk.
 PROGRAMS = ("/usr/lib", "/usr/share")
 
@@ -73,11 +72,12 @@ def what_fills(folder: Path, total_mib: int) -> str:
     """Return in words what takes most of a disk, "" when it is not known in time; under a tenth nothing is named."""
     # Not `-x`: on an overlay each file seems to be on another disk than its folder.
     skipped = [f"--exclude={each}" for each in (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text()))]
-    argv = ["timeout", f"{LOOK_S:g}", "du", "-am", f"--threshold={max(total_mib // 10, 1)}M", *skipped, str(folder)]
-    done = subprocess.run(argv, capture_output=True, text=True, errors="replace")
+    argv = ["du", "-am", f"--threshold={max(total_mib // 10, 1)}M", *skipped, str(folder)]
+    # By timeout(1), which leaves us what du has found until then.
+    done = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
     found = [(int(size), path) for size, _, path in (line.partition("\t") for line in done.stdout.splitlines())]
     named = ", ".join(f"{path} ({size} MB)" for size, path in heaviest(found) if path != str(folder))
-    return named or ("" if done.returncode == LATE else "many small files")
+    return named or ("" if done.timed_out else "many small files")
 
 
 def disk_of(path: Path) -> tuple[Path, int, int]:

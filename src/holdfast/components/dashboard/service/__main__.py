@@ -10,6 +10,8 @@ import threading
 import time
 from pathlib import Path
 
+from holdfast.host.waiting import FOREVER, holds_within
+
 from .login import Login
 from .sources import Sources
 from .web import Page, Server
@@ -31,8 +33,8 @@ def main() -> None:
         server = Server(listener, None if local else certificate(folder))
         threading.Thread(target=server.serve_forever, daemon=True).start()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    while time.monotonic() - Page.asked_s < IDLE_S:
-        time.sleep(5)
+    # It serves for as long as somebody looks.
+    holds_within(lambda: time.monotonic() - Page.asked_s >= IDLE_S, FOREVER, interval_s=5)
 
 
 def certificate(folder: Path) -> ssl.SSLContext:

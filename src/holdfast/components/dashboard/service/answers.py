@@ -15,7 +15,7 @@ Data = dict[str, Any]
 Words = Mapping[str, str]
 
 HOUR_S, DAY_S = 3600.0, 86400.0
-# The states of members by their figures.
+# The states of members by the value of their metric.
 STATES = {-1: "unavailable", 0: "ok", 1: "starting", 2: "degraded", 3: "unknown", 4: "down"}
 ACKNOWLEDGED = timedelta(hours=12)
 LONGEST_HOURS = 24.0 * 90
@@ -28,16 +28,16 @@ MOST_LINES, MOST_CHANGES = 200, 50
 def members(sources: Sources, _words: Words) -> Data:
     """Return how every host and member is, as `holdfast status` does."""
     found: dict[tuple[str, str], Data] = {}
-    for labels, number in sources.figures("holdfast_member_state"):
+    for labels, number in sources.samples("holdfast_member_state"):
         key = labels["member"], labels["host"]
         found[key] = {"member": key[0], "host": key[1], "state": STATES[int(number)]}
     for name in ("role", "reason", "warning"):
-        for labels, _ in sources.figures(f"holdfast_member_{name}"):
+        for labels, _ in sources.samples(f"holdfast_member_{name}"):
             if own := found.get((labels["member"], labels["host"])):
                 # A member has one series for each of its warnings.
                 text = f"{own[name]}; {labels[name]}" if name == "warning" and name in own else labels[name]
                 own |= {name: text, "remedy": labels.get("remedy", "")}
-    answering = {labels["host"] for labels, up in sources.figures('up{job="host"}') if up}
+    answering = {labels["host"] for labels, up in sources.samples('up{job="host"}') if up}
     zones = sources.settings["hosts"].items()
     hosts = [{"name": name, "zone": zone, "answers": name in answering} for name, zone in zones]
     return {"cluster": sources.settings["cluster"], "hosts": hosts, "members": [found[key] for key in sorted(found)]}
@@ -68,7 +68,7 @@ def acknowledge(sources: Sources, labels: Mapping[str, str], user: str) -> None:
 def backups(sources: Sources, _words: Words) -> list[Data]:
     """Return when the newest backups were made, and when one was restored for a trial."""
     found: dict[tuple[str, str], Data] = {}
-    for labels, at in sources.figures('holdfast_member_fact{fact=~"newest_backup|proven"}'):
+    for labels, at in sources.samples('holdfast_member_fact{fact=~"newest_backup|proven"}'):
         found.setdefault((labels["member"], labels["host"]), {"proven": 0.0})[labels["fact"]] = at
     return [
         {"member": member, "host": host, "newest": each["newest_backup"], "proven": each["proven"]}
@@ -105,7 +105,7 @@ def forecasts(sources: Sources, _words: Words) -> list[Data]:
 
 def _ends(sources: Sources) -> Iterator[Data]:
     """Yield what ends on a day that is known, once for all hosts."""
-    for labels, days in sources.figures('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
+    for labels, days in sources.samples('min by (fact) (holdfast_member_fact{fact=~"days until .+ ends"})'):
         if days < FAR_DAYS:
             yield {"what": labels["fact"].removeprefix("days until ").removesuffix(" ends"), "days": days}
 

@@ -29,7 +29,7 @@ class Sources:
         # Who did not answer the last time is asked last.
         self._silent: set[str] = set()
 
-    def figures(self, expression: str) -> list[tuple[dict[str, str], float]]:
+    def samples(self, expression: str) -> list[tuple[dict[str, str], float]]:
         """Return what an expression in PromQL gives now: labels and a number each. Raises SilentError."""
         found = self._metrics("query", query=expression)
         return [(each["metric"], float(each["value"][1])) for each in found]

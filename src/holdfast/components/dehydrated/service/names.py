@@ -6,12 +6,14 @@ a second must not cost a site its certificate: so only new names wait for DNS.
 
 import re
 import socket
-import subprocess
 import sys
 from collections.abc import Callable, Collection, Iterable
 
+from holdfast.host import commands
+
 # A name that is gone for good makes the authority refuse all of them. So it is given up so long before the end.
 LAST_S = 7 * 86400
+TIMEOUT_S = 90.0
 
 
 def sorted_out(
@@ -35,16 +37,14 @@ def in_dns(name: str) -> bool | None:
         return False if error.errno == socket.EAI_NONAME else None
 
 
-def _openssl(certificate: str, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        ("openssl", "x509", "-noout", "-in", certificate, *words), capture_output=True, text=True, check=False
-    )
+def _openssl(certificate: str, *words: str) -> commands.Result:
+    return commands.run(("openssl", "x509", "-noout", "-in", certificate, *words), TIMEOUT_S)
 
 
 def main(certificate: str, *wanted: str) -> None:
     """Print the three lines."""
     present = re.findall(r"dns:([^\s,]+)", _openssl(certificate, "-ext", "subjectAltName").stdout.lower())
-    lasts = not _openssl(certificate, "-checkend", str(LAST_S)).returncode
+    lasts = _openssl(certificate, "-checkend", str(LAST_S)).ok
     for names in sorted_out(wanted, present, lasts, in_dns):
         print(*names)
 

@@ -1,1 +1,1 @@
-"""Programs for servers: how a member stops."""
+"""Programs for servers: how a member starts, stops, joins and leaves."""

@@ -7,7 +7,6 @@ etcd-members remove OWN_URL PEER_URL      the member with that address no longer
 """
 
 import sys
-import time
 from collections.abc import Callable
 from functools import partial
 from itertools import cycle
@@ -15,11 +14,12 @@ from typing import Any
 
 from holdfast.host.dcs import ask_once
 from holdfast.host.peers import TROUBLE, credentials
+from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
-ANSWER_S = 3.0
+REQUEST_TIMEOUT_S = 3.0
 # The engine refuses a change until all members have been connected for 5 s, and a learner that is behind.
-PATIENCE_S, PAUSE_S = 60.0, 0.5
+CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
 TROUBLE = (*TROUBLE, KeyError)
 Ask = Callable[[str, str, dict[str, Any]], Any]
 
@@ -41,17 +41,13 @@ def remove(ask: Ask, own: str, peer_url: str) -> None:
 
 def main(verb: str, own: str, *urls: str) -> None:
     """Try with one address after the other until it works, or the time is up."""
-    ask = partial(ask_once, context=credentials(TLS), timeout_s=ANSWER_S)
-    change, until = {"promote": promote, "remove": remove}[verb], time.monotonic() + PATIENCE_S
-    for url in cycle(urls):
-        try:
-            change(ask, own, url)
-        except TROUBLE as error:
-            if time.monotonic() > until:
-                sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
-            time.sleep(PAUSE_S)
-        else:
-            return
+    ask = partial(ask_once, context=credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    change, turns = {"promote": promote, "remove": remove}[verb], cycle(urls)
+    try:
+        if urls:
+            retried(lambda: change(ask, own, next(turns)), TROUBLE, CHANGE_TIMEOUT_S, RETRY_S)
+    except TROUBLE as error:
+        sys.exit(f"cannot {verb} the member: {type(error).__name__}: {error}")
 
 
 if __name__ == "__main__":

@@ -12,25 +12,25 @@ without; but only while the others have a quorum, so that never all of them do.
 
 import re
 import shutil
-import subprocess
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import files
+from holdfast.host import commands, files
 from holdfast.host.dcs import ask_once
 from holdfast.host.peers import TROUBLE, credentials
+from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
 JOURNAL = ("journalctl", "--unit=etcd.service", "--output=cat", "--quiet", "--no-pager")
 # It has just ended: its last words are not older, nor than its data.
 JUST_S = 20.0
-ANSWER_S = 3.0
+REQUEST_TIMEOUT_S, JOURNAL_TIMEOUT_S = 3.0, 120.0
 # The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
-SETTLED_S = 15.0
+ADD_TIMEOUT_S = 15.0
 # What a member says that is not there, or not well.
 TROUBLE = (*TROUBLE, KeyError)
 # What it says of damaged data as it ends. On a full disk it panics, too, and is well when there is room.
@@ -50,7 +50,7 @@ class Cluster:
 
     def ask(self, url: str, path: str, body: Entry) -> Entry:
         """Return what a member answers about the members. Raises what `TROUBLE` holds."""
-        found: Entry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, ANSWER_S)
+        found: Entry = ask_once(url, f"/v3/cluster/member/{path}", body, self.context, REQUEST_TIMEOUT_S)
         return found
 
     def members(self) -> tuple[str, list[Entry]] | None:
@@ -87,8 +87,8 @@ def is_damaged(journal: str) -> bool:
     return bool(DAMAGED.search(journal)) and not FULL.search(journal)
 
 
-def has_log(data: Path) -> bool:
-    """Tell whether there is anything that a member has voted for."""
+def has_wal(data: Path) -> bool:
+    """Tell whether a member has a WAL: the record of what it has voted for."""
     folder = data / "member" / "wal"
     return folder.is_dir() and any(each.suffix == ".wal" for each in folder.iterdir())
 
@@ -96,9 +96,8 @@ def has_log(data: Path) -> bool:
 def put_aside(cluster: Cluster, data: Path) -> None:
     """Make a member with damaged data one without, if others have a quorum. The last damaged data are kept."""
     since = max(time.time() - JUST_S, (data / "member").stat().st_ctime)
-    argv = (*JOURNAL, f"--since=@{since:.0f}")
-    journal = subprocess.run(argv, capture_output=True, text=True, errors="replace").stdout
-    if has_log(data) and not is_damaged(journal):
+    journal = commands.run((*JOURNAL, f"--since=@{since:.0f}"), JOURNAL_TIMEOUT_S).stdout
+    if has_wal(data) and not is_damaged(journal):
         return
     if cluster.members() is None:
         print(f"{data} is damaged; kept in use, as the other members have no quorum")
@@ -111,14 +110,7 @@ def put_aside(cluster: Cluster, data: Path) -> None:
 
 def add(cluster: Cluster, url: str, entry: Entry) -> list[Entry]:
     """Add a member and return all. One more than before is a learner: a failed start must not cost the quorum."""
-    until = time.monotonic() + SETTLED_S
-    while True:
-        try:
-            return list(cluster.ask(url, "add", entry)["members"])
-        except TROUBLE:
-            if time.monotonic() > until:
-                raise
-            time.sleep(0.5)
+    return retried(lambda: list(cluster.ask(url, "add", entry)["members"]), TROUBLE, ADD_TIMEOUT_S, interval_s=0.5)
 
 
 def join(cluster: Cluster, name: str, peer_url: str) -> None:
@@ -148,7 +140,7 @@ def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:
     cluster = Cluster(client_urls)
     if (data / "member").is_dir():
         put_aside(cluster, data)
-    if not has_log(data):
+    if not has_wal(data):
         join(cluster, name, peer_url)
 
 

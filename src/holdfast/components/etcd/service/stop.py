@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""etcd-stop OWN_URL OTHER_URL…: before a member is stopped, another one leads.
+"""etcd-stop OWN_URL OTHER_URL…: transfer the leadership before a member stops.
 
-Without that its end costs an election of a second or two. When nobody can take the lead over, it costs that.
+Otherwise the stop costs an election of a second or two, as it does when no other member can take over.
 """
 
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from holdfast.host.dcs import ask_once
@@ -14,7 +15,7 @@ from holdfast.host.peers import TROUBLE, credentials
 
 TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"
-ANSWER_S = 1.0
+REQUEST_TIMEOUT_S = 1.0
 Ask = Callable[[str, str, dict[str, Any]], Any]
 # What a member says that is not there, or not well.
 TROUBLE = (*TROUBLE, KeyError)
@@ -34,8 +35,8 @@ def successor(leader: str, others: Sequence[str], ask: Ask) -> tuple[str, str] |
     return None
 
 
-def hand_over(own: str, others: Sequence[str], ask: Ask) -> str:
-    """Hand the lead over when it is here; return what came of it. Raises what `TROUBLE` holds."""
+def transfer_leadership(own: str, others: Sequence[str], ask: Ask) -> str:
+    """Transfer the leadership if this member has it; return what came of it. Raises what `TROUBLE` holds."""
     status = ask(own, STATUS, {})
     if status["leader"] != status["header"]["member_id"]:
         return "another member leads"
@@ -43,17 +44,12 @@ def hand_over(own: str, others: Sequence[str], ask: Ask) -> str:
     if chosen is None:
         return "no other member can lead: they elect one when they can"
     ask(own, TRANSFER, {"targetID": chosen[1]})
-    return f"the lead went to {chosen[0]}"
-
-
-def asking() -> Ask:
-    """Return how a member is asked: with this host's certificate."""
-    context = credentials(TLS)
-    return lambda url, path, body: ask_once(url, path, body, context, ANSWER_S)
+    return f"leadership was transferred to {chosen[0]}"
 
 
 if __name__ == "__main__":
     try:
-        sys.stdout.write(f"{hand_over(sys.argv[1], sys.argv[2:], asking())}\n")
+        asking = partial(ask_once, context=credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+        print(transfer_leadership(sys.argv[1], sys.argv[2:], asking))
     except TROUBLE as error:
-        sys.exit(f"the lead was not handed over: {type(error).__name__}: {error}")
+        sys.exit(f"cannot transfer the leadership: {type(error).__name__}: {error}")

@@ -1,15 +1,15 @@
 """gluster-tool: the volume of shared files on a server.
 
-gluster-tool prepare                before the engine starts: be the server that the others know, with whole notes
+gluster-tool prepare                before the engine starts: restore this server's identity, repair its state
 gluster-tool reload PID             have the running engine learn which servers there are now
 gluster-tool stop [PID]             as its unit stops: serve no more files, unless glusterd has ended by itself
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
-gluster-tool copy [--is-made]       have a place for this server's copy; an empty one gets all files from the others
-gluster-tool expel HOST             take the copy of a host out of the volume
-gluster-tool reindex                after a copy was added: have the healer look at all files that another copy lacks
-gluster-tool reindex --due          before a copy is added: note that this must follow
-gluster-tool upkeep UNIT            after a crash: serve the copy again, finish a reindex; start a scrub that is due
-gluster-tool scrub                  compare all copies byte for byte, and heal those that differ
+gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
+gluster-tool expel HOST             take the brick of a host out of the volume
+gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
+gluster-tool reindex --due          before a brick is added: note that this must follow
+gluster-tool upkeep UNIT            after a crash: serve the brick again, finish a reindex; start a scrub that is due
+gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
@@ -23,11 +23,11 @@ from holdfast.host import files
 from holdfast.host.errors import Failed
 
 from . import scrubbing
-from .daemon import prepare, reload, revive, stop_cleanly
+from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
 from .status import status
-from .volume import copy_is_made, expel, has_place, make_copy, make_folder, make_volume, mount, volume_is_made
+from .volume import brick_is_made, expel, has_brick, make_brick, make_folder, make_volume, mount, volume_is_made
 
 
 def main(*words: str) -> None:
@@ -46,9 +46,9 @@ def main(*words: str) -> None:
             case ("volume", "--is-made"):
                 sys.exit(not volume_is_made())
             case ("copy",):
-                make_copy()
+                make_brick()
             case ("copy", "--is-made"):
-                sys.exit(not copy_is_made())
+                sys.exit(not brick_is_made())
             case ("expel", host):
                 expel(host)
             case ("reindex",):
@@ -59,7 +59,7 @@ def main(*words: str) -> None:
                 revive(unit)
                 if REINDEX_DUE.exists():
                     reindex()
-                if has_place() and scrubbing.is_due():
+                if has_brick() and scrubbing.is_due():
                     scrubbing.request(scrubbing.ROUTINE)
             case ("scrub",):
                 scrubbing.scrub()

@@ -1,4 +1,4 @@
-"""Comparing the copies byte for byte while they are in use, and having the engine heal those that differ.
+"""Comparing the bricks byte for byte while they are in use, and having the engine heal those that differ.
 
 The engine notices only what a client has seen fail. It does not notice what a disk has lost or changed.
 """
@@ -7,22 +7,23 @@ import errno
 import hashlib
 import os
 import stat
-import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from itertools import product
+from itertools import islice, product
 from pathlib import Path
+
+from holdfast.host.waiting import FOREVER, polls
 
 from .facts import INTERNAL
 from .handles import remove_unfinished
 from .healing import is_marked, mark_of
 
-# Reading this attribute has the engine heal a file at once.
-HEAL = "glusterfs.heal-sbrain"
+# Reading this attribute has the engine heal a file at once, also one in split-brain.
+HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
 # The counters of a mark: one change of the contents is missing, none of owner or mode, none of a directory.
 LACKS_CONTENTS = bytes.fromhex("000000010000000000000000")
 # Longer than the kernel remembers what it was told of a file.
@@ -31,13 +32,13 @@ PAUSE_S = 1.5
 READERS, BATCH = 8, 256
 # How often a file is healed in vain, and how often it may have changed again, before it is given up.
 ATTEMPTS, CHANGES = 3, 5
-# No file is given up sooner: healing does nothing while a copy restarts, or another healer has locked the file.
+# No file is given up sooner: a heal does nothing while a brick restarts, or self-heal has locked the file.
 HEAL_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """What one copy has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error."""
+    """What one brick has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error."""
 
     kind: str
     size_bytes: int = 0
@@ -45,19 +46,19 @@ class Version:
 
 
 MISSING, PRESENT, DIRECTORY = Version("missing"), Version("present"), Version("directory")
-# By the engine's name of each copy.
+# By the engine's name of each brick.
 Versions = Mapping[str, Version]
 
 
 @dataclass(frozen=True, slots=True)
 class Mounts:
-    """Each copy by itself, by the engine's name for it, and all of them through a client that heals.
+    """Each brick by itself, by the engine's name for it, and all of them through a client that heals.
 
-    ``own``: the name of this server's copy, which is mounted without the engine. None of these mounts may follow
+    ``own``: the name of this server's brick, which is mounted without the engine. None of these mounts may follow
     links: an application makes them.
     """
 
-    copies: Mapping[str, Path]
+    bricks: Mapping[str, Path]
     volume: Path
     own: str
 
@@ -66,27 +67,28 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
     """Compare everything and heal what differs; return the paths that were healed, and those that still differ.
 
     What the engine knew of already, such as the files that a server has missed, does not count as healed. A file that
-    is being written differs too, so only one that differs in the same way twice is healed. Raises OSError when a copy
-    goes out of reach.
+    is being written differs too, so only one that differs in the same way twice is healed. Raises OSError when a
+    brick goes out of reach.
     """
     attempts, changes = Counter[Path](), Counter[Path]()
     unknown, failed = set[Path](), set[Path]()
     found = differences(mounts, children(mounts, Path()))
-    deadline = time.monotonic() + HEAL_TIMEOUT_S
+    # No timeout of its own: each file is given up after `ATTEMPTS` or `CHANGES`.
+    pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
     while found:
-        time.sleep(PAUSE_S)
+        is_overdue = next(pauses) > HEAL_TIMEOUT_S
         before, found = found, differences(mounts, found)
         for path, versions in list(found.items()):
             if versions != before.get(path):
                 changes[path] += 1
-            elif attempts[path] >= ATTEMPTS and time.monotonic() > deadline:
+            elif attempts[path] >= ATTEMPTS and is_overdue:
                 failed.add(path)
             else:
                 known = is_known(mounts, path.parent if MISSING in versions.values() else path)
                 if not known and not attempts[path]:
                     unknown.add(path)
-                if [copy for copy, version in versions.items() if version != MISSING] == [mounts.own]:
-                    remove_unfinished(mounts.copies[mounts.own] / path)
+                if [brick for brick, version in versions.items() if version != MISSING] == [mounts.own]:
+                    remove_unfinished(mounts.bricks[mounts.own] / path)
                 heal(mounts, path, outvoted(versions) if attempts[path] and not known else ())
                 attempts[path] += 1
             if path in failed or changes[path] > CHANGES:
@@ -95,15 +97,15 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
 
 
 def is_known(mounts: Mounts, path: Path) -> bool:
-    """Tell whether the engine has marked a file or directory as one that some copy lacks a change of."""
-    marks = set(map(mark_of, mounts.copies))
+    """Tell whether the engine has marked a file or directory as one that some brick lacks a change of."""
+    marks = set(map(mark_of, mounts.bricks))
     with suppress(OSError):
-        return any(is_marked(top / path, marks) for top in mounts.copies.values())
+        return any(is_marked(top / path, marks) for top in mounts.bricks.values())
     return False
 
 
 def outvoted(versions: Versions) -> list[str]:
-    """Return the copies of a file whose contents differ from those of a majority.
+    """Return the bricks of a file whose contents differ from those of a majority.
 
     None where sizes differ: a power cut can only shorten a file, so the engine takes the longest.
     """
@@ -111,16 +113,16 @@ def outvoted(versions: Versions) -> list[str]:
     sizes = {each.size_bytes for each in versions.values()}
     if common.kind != "file" or 2 * votes <= len(versions) or len(sizes) > 1:
         return []
-    return [copy for copy, version in versions.items() if version != common]
+    return [brick for brick, version in versions.items() if version != common]
 
 
 def heal(mounts: Mounts, path: Path, wrong: Collection[str]) -> None:
-    """Have the engine heal a file, after telling it which copies are wrong, if any."""
+    """Have the engine heal a file, after telling it which bricks are wrong, if any."""
     # It answers with an error also when it has healed; the next comparison tells.
     with suppress(OSError):
-        for right, copy in product(mounts.copies.keys() - wrong, wrong):
-            os.setxattr(mounts.copies[right] / path, mark_of(copy), LACKS_CONTENTS, follow_symlinks=False)
-        os.getxattr(mounts.volume / path, HEAL, follow_symlinks=False)
+        for right, brick in product(mounts.bricks.keys() - wrong, wrong):
+            os.setxattr(mounts.bricks[right] / path, mark_of(brick), LACKS_CONTENTS, follow_symlinks=False)
+        os.getxattr(mounts.volume / path, HEAL_SPLIT_BRAIN, follow_symlinks=False)
 
 
 def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
@@ -140,8 +142,8 @@ def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
 
 
 def children(mounts: Mounts, folder: Path) -> list[Path]:
-    """Return what any copy has in a directory, but for the engine's own."""
-    names = {name for top in mounts.copies.values() for name in _names(top / folder)}
+    """Return what any brick has in a directory, but for the engine's own."""
+    names = {name for top in mounts.bricks.values() for name in _names(top / folder)}
     return [folder / name for name in sorted(names) if folder.parts or not name.startswith(INTERNAL)]
 
 
@@ -155,14 +157,14 @@ def _names(folder: Path) -> frozenset[str]:
 
 
 def _versions(mounts: Mounts, listed: Callable[[Path], frozenset[str]], path: Path) -> Versions:
-    there = {copy: path.name in listed(top / path.parent) for copy, top in mounts.copies.items()}
+    there = {brick: path.name in listed(top / path.parent) for brick, top in mounts.bricks.items()}
     if not all(there.values()):
-        return {copy: PRESENT if has else MISSING for copy, has in there.items()}
-    # All copies first: a file whose creation was cut off has no id yet, and must get the same one on each.
+        return {brick: PRESENT if has else MISSING for brick, has in there.items()}
+    # All bricks first: a file whose creation was cut off has no id yet, and must get the same one on each.
     whole = _version(mounts.volume / path, read=False)
     if whole.kind in ("missing", "unreadable"):
-        return dict.fromkeys(mounts.copies, whole)
-    return {copy: _version(top / path) for copy, top in mounts.copies.items()}
+        return dict.fromkeys(mounts.bricks, whole)
+    return {brick: _version(top / path) for brick, top in mounts.bricks.items()}
 
 
 def _version(path: Path, read: bool = True) -> Version:

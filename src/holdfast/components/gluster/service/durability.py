@@ -1,4 +1,4 @@
-"""Synchronous writes: what a copy has acknowledged is on its disk.
+"""Synchronous writes: what a brick has acknowledged is on its disk.
 
 Programs for uploads do not call fsync, and the engine has no option to do it for them. So the kernel does: every
 change to a file or directory with the attribute ``S`` of chattr(1) waits for the disk, and new ones inherit it.

@@ -1,28 +1,28 @@
 """What the program knows of the volume, and how it asks the engine."""
 
-import json
-import subprocess
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.host import commands, records
 from holdfast.host.errors import Failed
+from holdfast.host.waiting import polls
 
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
-# At the top of a copy, names that begin so are the engine's own.
+# At the top of a brick, names that begin so are the engine's own.
 INTERNAL = ".glusterfs"
 # A change needs all servers. It fails beside another change, until a dead server is known to be dead, and until the
 # others have dialled a new one.
-PASSING = ("Another transaction", "Locking failed", "not connected")
+TRANSIENT = ("Another transaction", "Locking failed", "not connected")
+# How long other servers may take to answer, or to send the volume; and how often we look.
+PEERS_TIMEOUT_S, POLL_S = 90.0, 0.5
 
 
 @dataclass(frozen=True)
 class Facts:
-    """The volume and this server. ``servers``: those that keep a copy, each with the number by which others know it.
+    """The volume and this server. ``servers``: those that keep a brick, each with the number by which others know it.
 
-    ``copy``: where that is on a server's own disk. ``mounted``: where the folder is for applications.
+    ``copy``: the brick's path on a server's own disk. ``mounted``: where the folder is for applications.
     """
 
     volume: str
@@ -35,32 +35,18 @@ class Facts:
 
 def facts() -> Facts:
     """Return what the design says."""
-    return Facts(**json.loads(FACTS.read_text()))
+    return records.parse(Facts, FACTS.read_text())
 
 
 def gluster(*words: str, timeout_s: float = 60.0) -> str:
-    """Ask the engine. Raises Failed with its own words."""
-    argv, end = ["gluster", "--mode=script", *words], time.monotonic() + timeout_s
-    while True:
-        try:
-            done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s)
-        except subprocess.TimeoutExpired:
-            raise Failed(f"gluster {' '.join(words[:3])}: no answer within {timeout_s:.0f} s") from None
-        if not done.returncode:
+    """Run the engine's command line, again while its refusal is `TRANSIENT`. Raises Failed with its own words."""
+    for _ in polls(timeout_s, interval_s=2):
+        done = commands.run(("gluster", "--mode=script", *words), timeout_s)
+        if done.ok:
             return done.stdout
-        said = (done.stderr or done.stdout).strip()
-        if time.monotonic() > end or not any(words in said for words in PASSING):
-            raise Failed(f"gluster {' '.join(words[:3])}: {said}")
-        time.sleep(2)
-
-
-def wait(until: Callable[[], bool], for_what: str, limit_s: float = 90.0) -> None:
-    """Wait for a condition. Raises Failed when its time is up."""
-    end = time.monotonic() + limit_s
-    while not until():
-        if time.monotonic() > end:
-            raise Failed(f"waited {limit_s:.0f} s in vain: {for_what}")
-        time.sleep(0.5)
+        if not any(each in (done.stderr or done.stdout) for each in TRANSIENT):
+            break
+    raise Failed(f"gluster {' '.join(words[:3])}: {(done.stderr or done.stdout).strip()}")
 
 
 def volume_info() -> dict[str, str]:
@@ -68,8 +54,8 @@ def volume_info() -> dict[str, str]:
     return settings(STATE / "vols" / facts().volume / "info")
 
 
-def copy_notes() -> list[Path]:
-    """Return the engine's file for each copy that the volume has now. Its name is the host, a colon, and more."""
+def brick_files() -> list[Path]:
+    """Return the engine's file for each brick that the volume has now. Its name is the host, a colon, and more."""
     folder = STATE / "vols" / facts().volume / "bricks"
     return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
 

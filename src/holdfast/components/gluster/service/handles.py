@@ -1,7 +1,7 @@
-"""The second name that every entry of a copy has: its handle, which is named after its id (gfid).
+"""The second name that every entry of a brick has: its handle, which is named after its id (gfid).
 
 The engine makes the entry, its id and its handle one after the other. After a power cut in between, it lists an entry
-that it cannot open, and none of its healers notices.
+that it cannot open, and none of its self-heal daemons notices.
 """
 
 import os
@@ -19,24 +19,24 @@ GFID = "trusted.gfid"
 SETTLE_S = 1.5
 
 
-def restore(copy: Path) -> list[str]:
-    """Give every entry that has an id its handle; return the paths that lacked one. ``copy`` must follow no link."""
-    found = [each for each in _entries(copy) if _missing_handle(copy, each)]
+def restore(brick: Path) -> list[str]:
+    """Give every entry that has an id its handle; return the paths that lacked one. ``brick`` must follow no link."""
+    found = [each for each in _entries(brick) if _missing_handle(brick, each)]
     if found:
         time.sleep(SETTLE_S)
     restored = []
     for entry in found:
         with suppress(FileNotFoundError, FileExistsError):
-            if handle := _missing_handle(copy, entry):
+            if handle := _missing_handle(brick, entry):
                 _link(entry, handle)
-                restored.append(str(entry.relative_to(copy)))
+                restored.append(str(entry.relative_to(brick)))
     return restored
 
 
 def remove_unfinished(entry: Path) -> None:
-    """Remove an entry of this server's copy whose creation was cut off: it has neither an id nor contents.
+    """Remove an entry of this server's brick whose creation was cut off: it has neither an id nor contents.
 
-    Only for one that no other copy has. The engine cannot delete it, and never finishes healing its directory.
+    Only for one that no other brick has. The engine cannot delete it, and never finishes healing its directory.
     """
     with suppress(OSError):
         found = entry.lstat()
@@ -48,16 +48,16 @@ def remove_unfinished(entry: Path) -> None:
             entry.unlink()
 
 
-def _entries(copy: Path) -> Iterator[Path]:
-    for folder, folders, names in os.walk(copy):
-        if folder == str(copy):
+def _entries(brick: Path) -> Iterator[Path]:
+    for folder, folders, names in os.walk(brick):
+        if folder == str(brick):
             folders[:] = [each for each in folders if not each.startswith(INTERNAL)]
         yield from (Path(folder, name) for name in (*folders, *names))
 
 
-def _missing_handle(copy: Path, entry: Path) -> Path | None:
+def _missing_handle(brick: Path, entry: Path) -> Path | None:
     try:
-        handle = copy / INTERNAL / _place(entry)
+        handle = brick / INTERNAL / _place(entry)
     except OSError:
         # It is gone; or it has no id yet, and the engine gives it both at the next lookup.
         return None

@@ -1,6 +1,6 @@
-"""How a copy gets what it lacks.
+"""Self-heal: how a brick gets what it lacks.
 
-The other copies mark each such file with an attribute, and list it in an index. The healer reads the index only.
+The other bricks mark each such file with an attribute, and list it in an index. Self-heal reads the index only.
 """
 
 import os
@@ -9,73 +9,73 @@ from pathlib import Path
 
 from holdfast.host import files
 
-from .facts import STATE, copy_notes, facts, gluster, settings, volume_info
+from .facts import STATE, brick_files, facts, gluster, settings, volume_info
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
-# Every file of a copy has a second name there: its id.
+# Every file of a brick has a second name there: its id.
 BY_ID = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
-# There from just before a copy is added until `reindex` has ended: so long the index may be too short.
+# There from just before a brick is added until `reindex` has ended: so long the index may be too short.
 REINDEX_DUE = STATE / "reindex-due"
 
 
 def pause() -> None:
-    """Stop the healers until `resume`: they drop the notes about a copy that they do not know. Raises Failed.
+    """Stop self-heal until `resume`: it drops the index entries for a brick that it does not know. Raises Failed.
 
-    A new copy would stay empty (glusterfs#1240).
+    A new brick would stay empty (glusterfs#1240).
     """
     gluster("volume", "heal", facts().volume, "disable")
 
 
 def resume() -> None:
-    """Start the healers. Raises Failed."""
+    """Start the self-heal daemons. Raises Failed."""
     gluster("volume", "heal", facts().volume, "enable")
 
 
 def is_paused() -> bool:
-    """Tell whether the healers are stopped."""
+    """Tell whether the self-heal daemons are stopped."""
     return volume_info().get(OPTION) == "disable"
 
 
-def noted(copy: Path) -> int:
-    """Return how many entries a copy has noted that others lack; at least one while it may not know them all."""
+def pending_heals(brick: Path) -> int:
+    """Return how many entries of a brick wait to be healed; at least one while its index may be incomplete."""
     # Asked first, as `reindex` may end meanwhile. One name in the index is the engine's own.
     at_least = int(REINDEX_DUE.exists())
-    return max(at_least, sum(not each.name.startswith("xattrop") for each in copy.glob(f"{INDEX}/*")))
+    return max(at_least, sum(not each.name.startswith("xattrop") for each in brick.glob(f"{INDEX}/*")))
 
 
 def reindex() -> None:
-    """Bring the index of this server's copy up to date, after the volume has got a new copy."""
+    """Bring the index of this server's brick up to date, after the volume has got a new brick."""
     index_marked(Path(facts().copy), current_marks())
     files.flush(Path(facts().copy))
     files.remove(REINDEX_DUE)
 
 
-def index_marked(copy: Path, marks: Collection[str]) -> None:
+def index_marked(brick: Path, marks: Collection[str]) -> None:
     """List every file in the index that has one of these marks.
 
-    When a copy leaves, what it lacked goes out of the index, but stays marked. The next copy may get the same number.
+    When a brick leaves, what it lacked leaves the index, but stays marked. The next brick may get the same number.
     The engine then takes those files for listed (`afr_new_entry_mark_status`), and they would stay empty there.
 
     No other file must be listed: what the engine has dropped once, it never drops again (`_index_action`).
     """
-    for file in copy.glob(BY_ID):
-        entry = copy / INDEX / file.name
+    for file in brick.glob(BY_ID):
+        entry = brick / INDEX / file.name
         if not entry.exists() and is_marked(file, marks):
             entry.touch(mode=0)
-            # The healer of another server may just have finished it.
+            # The self-heal daemon of another server may just have finished it.
             if not is_marked(file, marks):
                 entry.unlink(missing_ok=True)
 
 
 def current_marks() -> set[str]:
-    """Return the names of the attributes that mark a file for the copies that the volume has now."""
-    return {mark_of(settings(note)["brick-id"]) for note in copy_notes()}
+    """Return the names of the attributes that mark a file for the bricks that the volume has now."""
+    return {mark_of(settings(note)["brick-id"]) for note in brick_files()}
 
 
-def mark_of(copy: str) -> str:
-    """Return the name of the attribute that marks a file as one that a copy lacks, by the engine's name of that."""
-    return f"trusted.afr.{copy}"
+def mark_of(brick: str) -> str:
+    """Return the name of the attribute that marks a file as one that a brick lacks, by the engine's name of that."""
+    return f"trusted.afr.{brick}"
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:

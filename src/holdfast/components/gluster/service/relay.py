@@ -1,7 +1,7 @@
 """How the client hears of changes to the volume: through a local socket that leads to any server that answers.
 
 Given a list of servers, it takes the next one whenever a connection ends, and stays with the last one for ever
-(`mgmt_rpc_notify`). When that host was gone, it went on writing to the old set of copies.
+(`mgmt_rpc_notify`). When that host was gone, it went on writing to the old set of bricks.
 """
 
 import os

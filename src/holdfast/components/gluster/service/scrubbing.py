@@ -1,9 +1,7 @@
-"""When the copies are compared (a scrub), and what came of it."""
+"""When the bricks are compared (a scrub), and what came of it."""
 
 import errno
-import json
 import re
-import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
@@ -11,13 +9,14 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed
+from holdfast.host.waiting import holds_within
 
 from . import comparison, handles
-from .facts import STATE, facts, wait
+from .facts import PEERS_TIMEOUT_S, POLL_S, STATE, facts
 from .healing import is_paused
-from .volume import keepers, reached
+from .volume import brick_hosts, reached
 
 UNIT = "holdfast-files-scrub.service"
 # There from when a scrub is due until one has ended; it says why.
@@ -29,7 +28,7 @@ TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MU
 # It heals what it is asked to, and nothing on the side: that would go unreported.
 HEALER = ("data-self-heal=on", "background-self-heal-count=0", "heal-wait-queue-length=0")
 CLIENT = ("glusterfs", "--fopen-keep-cache=off", "--log-file=/var/log/glusterfs/scrub.log", "--log-level=ERROR")
-COMMAND_S = 120.0
+COMMAND_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,19 +44,19 @@ class Report:
 
 def last_report() -> Report | None:
     """Return what the last scrub of this server found; None before its first."""
-    return Report(**json.loads(REPORT.read_text())) if REPORT.exists() else None
+    return records.read(Report, REPORT) if REPORT.exists() else None
 
 
 def request(cause: str) -> None:
-    """Note that a scrub is due, and start it. A single copy has nothing to be compared with."""
+    """Note that a scrub is due, and start it. A single brick has nothing to be compared with."""
     if len(facts().servers) > 1:
         if cause == UNCLEAN or not DUE.exists():
             files.replace(DUE, cause)
-        subprocess.run(["systemctl", "start", "--no-block", UNIT], check=False, timeout=COMMAND_S)
+        commands.systemctl("start", "--no-block", UNIT, timeout_s=COMMAND_TIMEOUT_S)
 
 
 def is_due() -> bool:
-    """Tell whether this server should scrub now. A scrub reads all copies, so only one does the weekly one."""
+    """Tell whether this server should scrub now. A scrub reads all bricks, so only one does the weekly one."""
     known, report = facts(), last_report()
     age_s = time.time() - (report.ended_at if report else 0)
     retry = bool(report and report.differing) and age_s > RETRY_S
@@ -75,46 +74,44 @@ def progress() -> dict[str, object]:
 
 
 def scrub() -> None:
-    """Compare and heal the copies, and write the report. While one is out of reach the scrub stays due."""
+    """Compare and heal the bricks, and write the report. While one is out of reach the scrub stays due."""
     # First of all: the scrubs of the other servers cannot read an entry without its handle.
-    with _own_copy() as own:
+    with _own_brick() as own:
         for path in handles.restore(own)[:NAMED]:
             print(f"handle restored: {path!a}")
-    try:
-        wait(_all_are_there, "not all copies are in reach")
-    except Failed as error:
-        print(f"the copies are compared later: {error}")
+    if not holds_within(_all_are_there, PEERS_TIMEOUT_S, POLL_S):
+        print("the scrub is postponed: not all bricks are in reach")
         return
     try:
         with _mounted() as mounts:
             healed, differing = comparison.scrub(mounts)
-        # This server's copy is read without the engine, so the comparison does not notice when it is not served.
+        # This server's brick is read without the engine, so the comparison does not notice when it is not served.
         if differing and not _all_are_there():
-            raise OSError(errno.ENOTCONN, "a copy is out of reach")
+            raise OSError(errno.ENOTCONN, "a brick is out of reach")
     except OSError as error:
         if error.errno != errno.ENOTCONN:
             raise
-        print("the copies are compared later: one of them went out of reach")
+        print("the scrub is postponed: a brick went out of reach")
         return
     for word, paths in {"healed": healed, "still differs": differing}.items():
         for path in paths[:NAMED]:
             print(f"{word}: {path!a}")
-    print(f"the copies were compared: {len(healed)} files were healed, {len(differing)} still differ")
+    print(f"the bricks were compared: {len(healed)} files were healed, {len(differing)} still differ")
     cause = DUE.read_text() if DUE.exists() else ROUTINE
     report = Report(time.time(), cause, len(healed), len(differing), ascii(differing[0]) if differing else "")
-    files.replace(REPORT, json.dumps(asdict(report)))
+    records.write(REPORT, report)
     files.remove(DUE)
 
 
 def _all_are_there() -> bool:
     known = facts()
     near = {host for host, connected in reached().items() if connected}
-    return near == keepers() == known.servers.keys() and not is_paused()
+    return near == brick_hosts() == known.servers.keys() and not is_paused()
 
 
 @contextmanager
 def _mounted() -> Iterator[comparison.Mounts]:
-    """Mount each copy and the volume, from the parts of the configuration that the engine gives its clients."""
+    """Mount each brick and the volume, from the parts of the configuration that the engine gives its clients."""
     known = facts()
     parts = list(TRANSLATOR.finditer((STATE / "vols" / known.volume / f"{known.volume}.tcp-fuse.vol").read_text()))
     clients = {each[1]: each[0] for each in parts if each[2] == "protocol/client"}
@@ -128,12 +125,12 @@ def _mounted() -> Iterator[comparison.Mounts]:
                 return stack.enter_context(_mount(*CLIENT, f"--volfile={file.name}", *options))
 
         own = next(name for name, text in clients.items() if f"remote-host {known.own}\n" in text)
-        copies = {name: remote(text) for name, text in clients.items() if name != own}
-        copies[own] = stack.enter_context(_own_copy())
-        yield comparison.Mounts(copies, remote("".join((*clients.values(), replication[0])), *healer), own)
+        bricks = {name: remote(text) for name, text in clients.items() if name != own}
+        bricks[own] = stack.enter_context(_own_brick())
+        yield comparison.Mounts(bricks, remote("".join((*clients.values(), replication[0])), *healer), own)
 
 
-def _own_copy() -> AbstractContextManager[Path]:
+def _own_brick() -> AbstractContextManager[Path]:
     return _mount("mount", "--bind", facts().copy)
 
 
@@ -151,7 +148,6 @@ def _mount(*command: str) -> Iterator[Path]:
 
 
 def _run(*argv: str | Path) -> None:
-    try:
-        subprocess.run(argv, check=True, timeout=COMMAND_S)
-    except subprocess.SubprocessError as error:
-        raise Failed(f"the copies cannot be compared: {error}") from None
+    # No pipes: a client that goes to the background would keep them open.
+    if not (done := commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None)).ok:
+        raise Failed(f"cannot scrub the bricks: {done.failure}")

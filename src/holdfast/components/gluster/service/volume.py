@@ -1,30 +1,35 @@
-"""The volume, this server's copy of it, and the folders of applications."""
+"""The volume, this server's brick of it, and the folders of applications."""
 
 import os
 import re
-import subprocess
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import commands, files
 from holdfast.host.errors import Failed
+from holdfast.host.waiting import holds_within, polls, wait_until
 
 from . import durability, healing
-from .facts import copy_notes, facts, gluster, volume_info, wait
+from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, volume_info
 
-# By this attribute the engine knows the place of a copy. It never starts without: a disk that is not mounted must not
+# By this attribute the engine recognises a brick. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
-MARK = "trusted.glusterfs.volume-id"
+VOLUME_ID = "trusted.glusterfs.volume-id"
 STARTED = "1"
-COPY_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
+BRICK_LINE = re.compile(r"^Brick\d+: ([^:]+):", re.MULTILINE)
 CONNECTED = re.compile(r"^connected = 1$", re.MULTILINE)
 # So long a client may take to reach the servers, and so long all may take until the volume is there.
-TRY_S, LIMIT_S = 15.0, 150.0
+CLIENT_TIMEOUT_S, MOUNT_TIMEOUT_S = 15.0, 150.0
 # Longer than a dead server holds the folder up.
-ANSWER_S = 10.0
-# Longer than the servers take to add a copy, and than one takes to answer.
-CHANGE_S, ASK_S = 30.0, 5.0
+MOUNTPOINT_TIMEOUT_S = 10.0
+# Longer than the servers take to add a brick, and than one takes to answer.
+SETTLE_TIMEOUT_S, INFO_TIMEOUT_S = 30.0, 5.0
+
+
+def wait_for_peers(what: str, condition: Callable[[], bool]) -> None:
+    """Wait for something that depends on the other servers. Raises TimedOut."""
+    wait_until(what, condition, PEERS_TIMEOUT_S, POLL_S)
 
 
 def is_started() -> bool:
@@ -41,10 +46,7 @@ def make_volume() -> None:
     """Make the volume, or set what differs. Raises Failed."""
     known = facts()
     # A server that joins gets the volume from the others.
-    wait(
-        lambda: bool(keepers()) or reaches(known.servers),
-        f"{', '.join(known.servers)} must all answer",
-    )
+    wait_for_peers(f"{', '.join(known.servers)} to answer", lambda: bool(brick_hosts()) or reaches(known.servers))
     if not volume_info():
         create()
     missing = known.options.items() - volume_info().items()
@@ -57,19 +59,19 @@ def make_volume() -> None:
 def create() -> None:
     """Create the volume, or wait for that of the others, which they send a while after connecting. Raises Failed."""
     known = facts()
-    copies = [f"{host}:{known.copy}" for host in known.servers]
-    replicas = ("replica", str(len(copies))) if len(copies) > 1 else ()
+    bricks = [f"{host}:{known.copy}" for host in known.servers]
+    replicas = ("replica", str(len(bricks))) if len(bricks) > 1 else ()
     try:
-        gluster("volume", "create", known.volume, *replicas, *copies, "force")
+        gluster("volume", "create", known.volume, *replicas, *bricks, "force")
     except Failed as error:
         if "already exists" not in str(error):
             raise
-        wait(lambda: bool(keepers()), "the other servers have the volume, and do not send it")
+        wait_for_peers("the other servers to send the volume", lambda: bool(brick_hosts()))
 
 
-def keepers() -> set[str]:
-    """Return the hosts that have a copy in the volume now."""
-    return {note.name.partition(":")[0] for note in copy_notes()}
+def brick_hosts() -> set[str]:
+    """Return the hosts that have a brick in the volume now."""
+    return {note.name.partition(":")[0] for note in brick_files()}
 
 
 def connected() -> set[str]:
@@ -86,82 +88,84 @@ def reaches(hosts: Iterable[str]) -> bool:
     return connected() >= set(hosts)
 
 
-def has_place() -> bool:
-    """Tell whether there is a place for this server's copy."""
+def has_brick() -> bool:
+    """Tell whether this server has its brick."""
     try:
-        return facts().own in keepers() and bool(os.getxattr(facts().copy, MARK))
+        return facts().own in brick_hosts() and bool(os.getxattr(facts().copy, VOLUME_ID))
     except OSError:
         return False
 
 
-def copy_is_made() -> bool:
-    """Tell whether this server has a place for its copy that is written synchronously, and the engine fills it."""
-    return has_place() and not durability.needs_attribute(Path(facts().copy)) and not healing.is_paused()
+def brick_is_made() -> bool:
+    """Tell whether this server has its brick, with synchronous writes and with self-heal running."""
+    return has_brick() and not durability.needs_attribute(Path(facts().copy)) and not healing.is_paused()
 
 
-def make_copy() -> None:
+def make_brick() -> None:
     """Have a new server get all files from the others, as soon as the volume is there. Raises Failed."""
-    wait(is_started, "the volume of shared files is not there yet")
-    if not has_place():
-        add_copy()
+    wait_for_peers("the volume of shared files to start", is_started)
+    if not has_brick():
+        add_brick()
         print("this server gets all shared files from the others")
     durability.make_synchronous(Path(facts().copy))
-    if not copy_is_made():
+    if not brick_is_made():
         settle()
         healing.resume()
 
 
-def add_copy() -> None:
-    """Give the volume a new copy on this server, also in the place of a lost one. The engine fills it. Raises Failed.
+def add_brick() -> None:
+    """Add a brick on this server, also in the place of a lost one. Self-heal fills it. Raises Failed.
 
-    Only for a new copy do the others note that it lacks everything. `heal full` would look through the empty one.
+    Only for a new brick do the others note that it lacks everything. `heal full` would look through the empty one.
     """
     known = facts()
-    copy = Path(known.copy)
-    if keepers() == {known.own}:
-        raise Failed(f"{copy} was the only copy of the shared files, and it is gone: mount its disk again")
-    wait(lambda: reaches(keepers()), "all servers that keep a copy must answer")
+    brick = Path(known.copy)
+    if brick_hosts() == {known.own}:
+        raise Failed(f"{brick} was the only copy of the shared files, and it is gone: mount its disk again")
+    wait_for_peers("all servers with a brick to answer", lambda: reaches(brick_hosts()))
     settle()
     expel(known.own)
-    if copy.exists() and any(copy.iterdir()):
+    if brick.exists() and any(brick.iterdir()):
         # From an earlier time in the cluster: it would bring back files that were deleted since.
-        aside = Path(f"{copy}.before-{time.strftime('%Y%m%d-%H%M%S')}")
-        files.move(copy, aside)
-        print(f"the former copy of the shared files is in {aside}; delete it when you need the space")
+        aside = Path(f"{brick}.before-{time.strftime('%Y%m%d-%H%M%S')}")
+        files.move(brick, aside)
+        print(f"the former brick of the shared files is in {aside}; delete it when you need the space")
     healing.pause()
-    gluster("volume", "add-brick", known.volume, "replica", str(len(keepers()) + 1), f"{known.own}:{copy}", "force")
+    gluster(
+        "volume", "add-brick", known.volume, "replica", str(len(brick_hosts()) + 1), f"{known.own}:{brick}", "force"
+    )
 
 
 def settle() -> None:
-    """Wait until no server remembers a copy that the volume does not have. Raises Failed.
+    """Wait until no server remembers a brick that the volume does not have. Raises Failed.
 
     Adding one may have failed half way. The next change would write that down on some servers only, and from then on
     they and the others would refuse each other.
     """
-    own, end = facts().own, time.monotonic() + CHANGE_S
-    while stale := [host for host in sorted(connected() & {*keepers(), own}) if remembered(host) != keepers()]:
-        if time.monotonic() > end:
-            remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
-            raise Failed(f"an earlier change of the hosts with shared files was cut off: {remedy}")
-        time.sleep(0.5)
+    for _ in polls(SETTLE_TIMEOUT_S, POLL_S):
+        asked = sorted(connected() & {*brick_hosts(), facts().own})
+        if not (stale := [host for host in asked if remembered(host) != brick_hosts()]):
+            return
+    remedy = f"run `systemctl restart glusterd` on {', '.join(stale)}, ten seconds apart, then apply again"
+    raise Failed(f"an earlier change of the hosts with shared files was cut off: {remedy}")
 
 
 def remembered(host: str) -> set[str]:
-    """Return the hosts with a copy as the daemon of one has them in memory; none without an answer.
+    """Return the hosts with a brick as the daemon of one has them in memory; none without an answer.
 
     On a busy host about one question in 150 is never sent after the TLS handshake, so it is soon given up.
     """
     try:
-        said = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=ASK_S)
+        said = gluster(f"--remote-host={host}", "volume", "info", facts().volume, timeout_s=INFO_TIMEOUT_S)
     except Failed:
         return set()
-    return set(COPY_LINE.findall(said))
+    return set(BRICK_LINE.findall(said))
 
 
 def expel(host: str) -> None:
-    """Take the copy of a host out of the volume, if it is still there. Raises Failed."""
-    known, staying = facts(), keepers() - {host}
-    if host not in keepers():
+    """Take the brick of a host out of the volume, if it is still there. Raises Failed."""
+    known, staying = facts(), brick_hosts() - {host}
+    if host not in brick_hosts():
         return
     settle()
     healing.pause()
@@ -169,13 +173,13 @@ def expel(host: str) -> None:
         gluster("volume", "remove-brick", known.volume, "replica", str(len(staying)), f"{host}:{known.copy}", "force")
     except Failed as error:
         # This server writes it down first. Another one whose daemon crashes on it gets it from here when it is back.
-        if host in keepers():
+        if host in brick_hosts():
             raise
-        wait(lambda: reaches(staying), f"{error} That server is not back")
+        wait_for_peers(f"a server to come back ({error})", lambda: reaches(staying))
 
 
 def reached() -> dict[str, bool]:
-    """Return for each host with a copy whether the client reaches it; it reaches none if it does not say."""
+    """Return for each host with a brick whether the client reaches it; it reaches none if it does not say."""
     known = facts()
     try:
         return {
@@ -189,14 +193,11 @@ def reached() -> dict[str, bool]:
 def is_mounted() -> bool:
     """Tell whether the folder is there, and enough servers answer for it.
 
-    Another process looks: a client that has never reached a server leaves whoever asks waiting for ever.
+    Another process looks: a client that has never reached a server leaves whoever asks waiting for ever. Even
+    SIGKILL may not end that process; `commands.run` then leaves it behind.
     """
-    looking = subprocess.Popen(["mountpoint", "--quiet", facts().mounted])
-    try:
-        return not looking.wait(ANSWER_S)
-    except subprocess.TimeoutExpired:
-        looking.kill()
-        return False
+    argv = ("mountpoint", "--quiet", facts().mounted)
+    return commands.run(argv, MOUNTPOINT_TIMEOUT_S, stdout=commands.DEVNULL, stderr=commands.DEVNULL).ok
 
 
 def mount(unit: str) -> None:
@@ -204,14 +205,13 @@ def mount(unit: str) -> None:
 
     One that asked for the volume before that had its options goes on speaking without TLS, which no server takes.
     """
-    end = time.monotonic() + LIMIT_S
-    while not is_mounted():
-        subprocess.run(["systemctl", "restart", unit], check=False)
-        try:
-            wait(is_mounted, f"{facts().mounted} is not mounted", limit_s=TRY_S)
-        except Failed:
-            if time.monotonic() > end:
-                raise
+    for _ in polls(MOUNT_TIMEOUT_S, interval_s=0):
+        if is_mounted():
+            return
+        commands.run(("systemctl", "restart", unit), MOUNT_TIMEOUT_S, stderr=None)
+        holds_within(is_mounted, CLIENT_TIMEOUT_S, POLL_S)
+    if not is_mounted():
+        raise Failed(f"{facts().mounted} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}")
 
 
 def make_folder(path: str, number: int) -> None:

@@ -1,25 +1,26 @@
 """hardware REPORT: examine all devices once, and write the report. The history lies beside it."""
 
 import json
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import commands, files
+from holdfast.host.errors import Failed
 
 from . import history, smart, sysfs
 from .device import Device
 
 # A healthy disk answers within a second; the kernel gives a command 30.
-ANSWER_S = 45
-UNANSWERED = (OSError, ValueError, LookupError, subprocess.TimeoutExpired)
+TIMEOUT_S = 45
+UNANSWERED = (OSError, ValueError, LookupError, Failed)
 
 
 def output(*argv: str) -> str:
-    """Return what a command prints, whatever its exit code: that of smartctl tells of the disk, not of the call."""
-    return subprocess.run(argv, capture_output=True, text=True, errors="replace", timeout=ANSWER_S).stdout
+    """Return a command's output. Raises Failed only if there is none: smartctl's exit code tells of the disk."""
+    done = commands.run(argv, TIMEOUT_S)
+    return done.stdout or done.checked()
 
 
 def disks() -> Iterator[Device]:

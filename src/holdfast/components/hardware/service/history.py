@@ -8,7 +8,7 @@ from typing import Any, TypedDict
 from .device import Device
 
 DAY_S = 86400
-RECENT_S, KEPT_S = 7 * DAY_S, 180 * DAY_S
+RECENT_S, RETENTION_S = 7 * DAY_S, 180 * DAY_S
 # Wear is told in whole per cent, so a single step says nothing about its pace.
 WEAR_STEPS = 2
 
@@ -30,7 +30,7 @@ def snapshot(devices: Sequence[Device], now_s: float) -> Snapshot:
 
 def extended(history: Sequence[Snapshot], now: Snapshot) -> list[Snapshot]:
     """Return the history without what is too old, and with a new snapshot if the last one is a day old."""
-    kept = [each for each in history if 0 <= now["at_s"] - each["at_s"] <= KEPT_S]
+    kept = [each for each in history if 0 <= now["at_s"] - each["at_s"] <= RETENTION_S]
     return kept if kept and now["at_s"] - kept[-1]["at_s"] < DAY_S else [*kept, now]
 
 

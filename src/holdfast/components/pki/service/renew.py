@@ -49,7 +49,7 @@ Part = dict[str, Any]
 
 def openssl(*words: str | Path) -> None:
     """Run openssl. Raises Failed."""
-    commands.output(("openssl", *words), TIMEOUT_S)
+    commands.run(("openssl", *words), TIMEOUT_S)._replace(program=f"openssl {words[0]}").checked()
 
 
 def replace(path: Path, text: str, owner: str = "root", group: str = "root", mode: int = 0o600) -> None:

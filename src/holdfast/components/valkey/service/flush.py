@@ -7,7 +7,7 @@ from .cache import Cache, carry_out
 
 
 def flush(cache: Cache) -> None:
-    """Remove all keys: they would be out of date when this site takes over again. Raises Refused."""
+    """Remove all keys: they would be out of date when this site takes over again. Raises Failed."""
     cache.ask(cache.find_primary()[0].primary, cache.facts.port, "operator", "FLUSHALL", "ASYNC")
 
 

@@ -20,7 +20,7 @@ LEARNED = re.compile(r"sentinel (myid|current-epoch|config-epoch|leader-epoch|kn
 # info-period: who leads and who follows. When the primary is gone it is a second for replicas, counted from the last
 # look: the shorter ago that was, the later a promotion is seen, and the remaining replicas told of it.
 # min-link-reconnect-period: a new connection to a machine that stands still is tried again after a second, too late
-# for this patience; what was said on the old one is repeated until it is heard. So connections end by the kernel's
+# for this timeout; what was said on the old one is repeated until it is heard. So connections end by the kernel's
 # limits.
 TIMING = ("ping-period", "260", "info-period", "500", "min-link-reconnect-period", "2000000000")
 # Only with these is it enough to wait so long (ms); the file says more.
@@ -55,11 +55,10 @@ def is_still_there(facts: Facts, line: str) -> bool:
 
 
 def timing(cache: Cache) -> None:
-    """Tell this host's sentinel how often to ask; it has forgotten after a restart. Raises Refused."""
+    """Tell this host's sentinel how often to ask; it has forgotten after a restart. Raises Failed."""
     own, port, group = cache.facts.own, cache.facts.sentinel_port, cache.facts.group
     cache.ask(own, port, "operator", "SENTINEL", "DEBUG", *TIMING, timeout_s=5)
-    patience = ("down-after-milliseconds", DOWN_AFTER)
-    cache.ask(own, port, "operator", "SENTINEL", "SET", group, *patience, timeout_s=5)
+    cache.ask(own, port, "operator", "SENTINEL", "SET", group, "down-after-milliseconds", DOWN_AFTER, timeout_s=5)
 
 
 if __name__ == "__main__":

@@ -5,9 +5,10 @@ start   before it starts: write its start file, which says whom it follows
 reload  let it read its certificates and passwords again
 """
 
-import subprocess
 import sys
-import time
+
+from holdfast.host import commands
+from holdfast.host.waiting import polls
 
 from .cache import USER, Cache, carry_out, everywhere
 
@@ -17,7 +18,9 @@ UNREADABLE = (
     "|Unexpected end of file"
 )
 # How long a server that may just be replaced waits for its successor before it leads again.
-ELECTION_S = 4.0
+ELECTION_TIMEOUT_S = 4.0
+# It may have to copy all data to another disk.
+PUT_ASIDE_TIMEOUT_S = 86400.0
 
 
 def start(cache: Cache) -> None:
@@ -33,22 +36,22 @@ def start(cache: Cache) -> None:
     cache.put(cache.server_file, "\n".join(lines) + "\n")
     if primary != facts.own or facts.data == [facts.own]:
         # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
-        subprocess.run([facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir"])
+        argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
+        commands.run(argv, PUT_ASIDE_TIMEOUT_S, stdout=None, stderr=None)
     print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({why})")
 
 
 def own_turn_or_successor(cache: Cache, why: str) -> tuple[str, str]:
     """Return whom to follow when this host is said to lead: perhaps its successor is being elected now."""
     others = [address for address in cache.facts.data if address != cache.facts.own]
-    end = time.monotonic() + ELECTION_S
-    while True:
+    for _ in polls(ELECTION_TIMEOUT_S, interval_s=0.2):
         answers = zip(others, everywhere(cache.info, others), strict=True)
         leading = [address for address, answer in answers if answer.get("role") == "master"]
         if leading:
             return leading[0], "it leads already"
-        if time.monotonic() > end or not is_being_replaced(cache):
-            return cache.facts.own, why
-        time.sleep(0.2)
+        if not is_being_replaced(cache):
+            break
+    return cache.facts.own, why
 
 
 def is_being_replaced(cache: Cache) -> bool:
@@ -58,7 +61,7 @@ def is_being_replaced(cache: Cache) -> bool:
 
 
 def reload(cache: Cache) -> None:
-    """Setting a file name, even the same one, makes the server read the file again. Raises Refused."""
+    """Setting a file name, even the same one, makes the server read the file again. Raises Failed."""
     own, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
     files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
     names = [word for option, name in files.items() for word in (option, f"{tls}/{name}")]

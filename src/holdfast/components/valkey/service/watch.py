@@ -9,17 +9,14 @@ import socket
 import ssl
 import sys
 
-from .cache import Facts, read_cache
-
-# A server that is silent for so long gives no answer.
-PATIENCE_S = 0.7
+from .cache import TIMEOUT_S, Facts, read_cache
 
 
 class Session:
     """One connection to this host's server that stays open: a process for every question costs too much."""
 
     def __init__(self, facts: Facts, context: ssl.SSLContext) -> None:
-        line = socket.create_connection((facts.own, facts.port), PATIENCE_S)
+        line = socket.create_connection((facts.own, facts.port), TIMEOUT_S)
         self.line = context.wrap_socket(line, server_hostname=facts.own)
         self.file = self.line.makefile("rb")
         self.say(f"AUTH probe {facts.passwords['probe']}")

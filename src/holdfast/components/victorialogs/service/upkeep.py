@@ -29,7 +29,7 @@ INSERT = f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=hos
 FORM = "application/x-www-form-urlencoded"
 # With any other the server answers well, and keeps nothing.
 LINES = "application/stream+json"
-# New lines are found a moment after they were taken, and not in their order.
+# New lines are found a timestamp after they were taken, and not in their order.
 SETTLED_S = 15.0
 # Of a host that this server never heard of nothing may be on its way; of one that is dead since yesterday neither.
 SILENT_S = 86400.0
@@ -74,12 +74,12 @@ class Server:
     def counts(self, where: str, step_s: int) -> dict[tuple[Source, int], int]:
         """Return how many lines there are of each source, by the beginning of each span of time."""
         found = map(json.loads, self.lines(f"{where} | stats by (_time:{step_s}s, host, file) count() n"))
-        return {(source_of(each), int(moment(each["_time"]))): int(each["n"]) for each in found}
+        return {(source_of(each), int(timestamp(each["_time"]))): int(each["n"]) for each in found}
 
     def newest(self) -> dict[Source, float]:
         """Return when the newest line of each source was written."""
         found = map(json.loads, self.lines("* | stats by (host, file) max(_time) newest"))
-        return {source_of(each): moment(each["newest"]) for each in found}
+        return {source_of(each): timestamp(each["newest"]) for each in found}
 
 
 def source_of(line: dict[str, Any]) -> Source:
@@ -87,7 +87,7 @@ def source_of(line: dict[str, Any]) -> Source:
     return line.get("host", ""), line.get("file", "")
 
 
-def moment(text: str) -> float:
+def timestamp(text: str) -> float:
     """Return a time as the server writes it, in seconds since 1970."""
     return datetime.fromisoformat(text).timestamp()
 
@@ -155,7 +155,7 @@ def archive(server: Server, folder: Path, now_s: float) -> None:
             each.unlink()
 
 
-def thin(folder: Path, days: int, room_bytes: int, now_s: float) -> None:
+def prune(folder: Path, days: int, room_bytes: int, now_s: float) -> None:
     """Remove hours that are too old, and the oldest of those for which there is no room."""
     oldest = f"{datetime.fromtimestamp(now_s - days * DAY_S, UTC):%F}"
     for file in sorted(folder.glob("*/*.gz"), reverse=True):
@@ -179,10 +179,10 @@ def main() -> None:
                 print(f"{brought} lines that were missing here came from {host}", flush=True)
         except (OSError, HTTPException) as error:
             print(f"the lines here cannot be compared with those of {host}: {error}", flush=True)
-    if kept := settings["archive"]:
+    if retention := settings["archive"]:
         try:
-            archive(server, Path(kept["folder"]), time.time())
-            thin(Path(kept["folder"]), kept["days"], kept["room_bytes"], time.time())
+            archive(server, Path(retention["folder"]), time.time())
+            prune(Path(retention["folder"]), retention["days"], retention["room_bytes"], time.time())
         except (OSError, HTTPException) as error:
             print(f"finished hours cannot be written, which is tried again: {error}", flush=True)
 

@@ -1,24 +1,24 @@
-"""The managing daemon comes and goes; the process that it has started serves the files meanwhile."""
+"""Starting, reloading and stopping glusterd. The brick process that it starts serves the files meanwhile."""
 
 import os
 import signal
-import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import commands, files
 from holdfast.host.errors import Failed
+from holdfast.host.waiting import holds_within, wait_until
 
 from . import scrubbing
 from .durability import make_synchronous
-from .facts import STATE, copy_notes, facts, wait
+from .facts import POLL_S, STATE, brick_files, facts
 from .identity import identify
-from .volume import has_place, is_started
+from .volume import has_brick, is_started
 
-END_S = 30.0
-# So long after its own start the daemon has started the other process.
-START_S = 10.0
+EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
+# So long after its own start glusterd has started the brick process.
+BRICK_START_S = 10.0
 # There from a clean stop until the next start.
 STOPPED = STATE / "stopped"
 
@@ -26,7 +26,7 @@ STOPPED = STATE / "stopped"
 def prepare() -> None:
     """Let the daemon start: as the server that the others know, and with notes that it can read. Raises Failed.
 
-    It deletes its note of a copy before it takes the copy off its list, and never starts after a crash in between.
+    It deletes its note of a brick before it takes the brick off its list, and never starts after a crash in between.
     """
     if any(map(is_daemon, others())):
         # A stop in the middle of a start runs no ExecStop. What is left holds the port, and no new daemon starts.
@@ -38,45 +38,41 @@ def prepare() -> None:
     if is_started() and not STOPPED.exists():
         scrubbing.request(scrubbing.UNCLEAN)
     files.remove(STOPPED)
-    if len(known.servers) > 1 and not all(note.exists() for note in copy_notes()):
+    if len(known.servers) > 1 and not all(note.exists() for note in brick_files()):
         # The daemon would not know the port of a process that is older than the volume.
         stop()
         aside = STATE / f"torn-{time.strftime('%Y%m%d-%H%M%S')}"
         files.move(STATE / "vols" / known.volume, aside)
-        print(f"a crash has torn the notes about the volume: they are in {aside}, and the other servers send theirs")
+        print(f"a crash damaged the volume's configuration: it is in {aside}, and the other servers send theirs")
 
 
 def reload(pid: int) -> None:
-    """Start the managing daemon anew, which reads its peers only once. Raises Failed."""
+    """Restart glusterd, which reads its peers only once. Raises Failed."""
     process = Path(f"/proc/{pid}")
     argv = (process / "cmdline").read_text().rstrip("\0").split("\0")
     # Asked to end, it sometimes crashes.
     os.kill(pid, signal.SIGKILL)
-    wait(lambda: not process.exists(), "glusterd does not end", limit_s=END_S)
+    wait_until("glusterd to exit", lambda: not process.exists(), EXIT_TIMEOUT_S, POLL_S)
     identify()
-    if subprocess.run(argv, check=False).returncode:
+    # No pipes: the daemon that it forks would keep them open.
+    if not commands.run(argv, COMMAND_TIMEOUT_S, stdout=None, stderr=None).ok:
         raise Failed("glusterd does not start again")
 
 
 def revive(unit: str) -> None:
-    """Have the copy served again after a crash. The daemon starts that process only when it starts itself.
+    """Have the brick served again after a crash. The daemon starts that process only when it starts itself.
 
-    `volume start force` would do it on all servers, and would take a disk that is not mounted for an empty copy.
+    `volume start force` would do it on all servers, and would take a disk that is not mounted for an empty brick.
     """
-    if is_unserved(unit):
-        time.sleep(START_S)
-        if is_unserved(unit):
-            print("the process that serves this copy of the shared files has ended: it is started again")
-            subprocess.run(["systemctl", "try-reload-or-restart", unit], check=False)
+    if not holds_within(lambda: not is_unserved(unit), BRICK_START_S, interval_s=BRICK_START_S):
+        print("the brick process of the shared files has ended: starting it again")
+        commands.run(("systemctl", "try-reload-or-restart", unit), COMMAND_TIMEOUT_S, stderr=None)
 
 
 def is_unserved(unit: str) -> bool:
-    """Tell whether the daemon runs and this server has a copy, but no process serves it."""
-
-    def holds(*argv: str) -> bool:
-        return not subprocess.run(argv, stdout=subprocess.DEVNULL, check=False).returncode
-
-    return not holds("pidof", "glusterfsd") and is_started() and has_place() and holds("systemctl", "is-active", unit)
+    """Tell whether the daemon runs and this server has a brick, but no process serves it."""
+    is_gone = commands.run(("pidof", "glusterfsd"), COMMAND_TIMEOUT_S).exit_code == 1
+    return is_gone and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 
 def stop_cleanly() -> None:
@@ -99,11 +95,11 @@ def end(*signals: signal.Signals) -> None:
         for each in signals:
             with suppress(ProcessLookupError):
                 os.kill(pid, each)
-    wait(lambda: not others(), "the engine does not end", limit_s=END_S)
+    wait_until("the processes of glusterd to exit", lambda: not others(), EXIT_TIMEOUT_S, POLL_S)
 
 
 def is_daemon(pid: int) -> bool:
-    """Tell whether a process is a managing daemon."""
+    """Tell whether a process is glusterd."""
     with suppress(OSError):
         return Path(f"/proc/{pid}/comm").read_text() == "glusterd\n"
     return False

@@ -1,21 +1,15 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Hand the lead to a replica without losing an accepted write: cache-tool handover FACTS [ADDRESS]"""
+"""A switchover to a replica that loses no acknowledged write: cache-tool handover FACTS [ADDRESS]"""
 
 import re
 import sys
-import time
-from collections.abc import Callable
 
-from .cache import Cache, Refused, carry_out, everywhere
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import wait_until
 
+from .cache import Cache, carry_out, everywhere
 
-def wait(seconds: float, what: str, condition: Callable[[], bool]) -> None:
-    """Wait until a condition holds. Raises Refused that says what did not happen."""
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise Refused(f"{what} did not happen within {seconds:g} s")
-        time.sleep(0.05)
+POLL_S = 0.05
 
 
 def replicas_of(server: dict[str, str]) -> dict[str, int]:
@@ -26,13 +20,13 @@ def replicas_of(server: dict[str, str]) -> dict[str, int]:
 
 
 def prefer(cache: Cache, target: str) -> None:
-    """Let the sentinels choose one replica: lowest priority number first. Raises Refused."""
+    """Let the sentinels choose one replica: lowest priority number first. Raises Failed."""
     cache.ask(target, cache.facts.port, "operator", "CONFIG", "SET", "replica-priority", "1")
 
     def is_known() -> bool:
         return all(everywhere(lambda each: sees(cache, each, target), cache.facts.sentinels))
 
-    wait(15, f"all sentinels seeing that {target} is preferred", is_known)
+    wait_until(f"all sentinels to see that {target} is preferred", is_known, 15, POLL_S)
 
 
 def sees(cache: Cache, sentinel: str, target: str) -> bool:
@@ -40,7 +34,7 @@ def sees(cache: Cache, sentinel: str, target: str) -> bool:
     question = ("SENTINEL", "REPLICAS", cache.facts.group)
     try:
         words = cache.ask(sentinel, cache.facts.sentinel_port, "operator", *question).splitlines()
-    except Refused:
+    except Failed:
         return True
     if target not in words:
         return False
@@ -48,15 +42,15 @@ def sees(cache: Cache, sentinel: str, target: str) -> bool:
     return rest[rest.index("slave-priority") + 1] == "1"
 
 
-def handover(cache: Cache, target: str = "") -> None:
-    """Pause writes, let a replica catch up, let the sentinels promote it, follow it. Raises Refused."""
+def switch_over(cache: Cache, target: str = "") -> None:
+    """Pause writes, let a replica catch up, let the sentinels promote it, follow it. Raises Failed."""
     own, port = cache.facts.own, cache.facts.port
     if cache.info(own).get("role") != "master":
-        print("this host does not lead the cache: nothing to hand over")
+        print("this host is not the primary of the cache: no switchover is needed")
         return
     offsets = replicas_of(cache.info(own))
     if not offsets:
-        raise Refused("no replica follows this primary: nobody can take over")
+        raise Failed("no replica follows this primary: nobody can take over")
     # Always a certain one: left to themselves, the sentinels may choose one that has not caught up.
     target = target or max(offsets, key=lambda each: offsets[each])
     try:
@@ -67,14 +61,16 @@ def handover(cache: Cache, target: str = "") -> None:
         cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100")
 
     def is_agreed() -> bool:
-        return all(view.primary != own for view in everywhere(cache.sentinel_view, cache.facts.sentinels) if view)
+        return all(
+            each.primary != own for each in everywhere(cache.sentinel_leadership, cache.facts.sentinels) if each
+        )
 
-    wait(20, "all sentinels agreeing on the new primary", is_agreed)
-    wait(20, "this host following the new primary", lambda: cache.info(own).get("master_link_status") == "up")
+    wait_until("all sentinels to agree on the new primary", is_agreed, 20, POLL_S)
+    wait_until("this host to be a replica", lambda: cache.info(own).get("master_link_status") == "up", 20, POLL_S)
 
 
 def promote(cache: Cache, target: str) -> None:
-    """Hand over while writes are paused; what is accepted before the pause reaches the replica first.
+    """Promote a replica while writes are paused; what is accepted before the pause reaches the replica first.
 
     Not by the engine's own FAILOVER: it learns once a second how far replicas are, and the sentinels, not being
     asked, take the exchange for a death and promote once more (measured: writes stood for 0.15 to 1.05 s, then 0.1 s
@@ -84,24 +80,26 @@ def promote(cache: Cache, target: str) -> None:
     cache.ask(own, port, "operator", "CLIENT", "PAUSE", "5000", "WRITE")
     offset = int(cache.info(own)["master_repl_offset"])
     # Asked itself: the primary hears of it once a second.
-    wait(2, f"{target} catching up", lambda: int(cache.info(target).get("slave_repl_offset", 0)) >= offset)
+    wait_until(
+        f"{target} to catch up", lambda: int(cache.info(target).get("slave_repl_offset", 0)) >= offset, 2, POLL_S
+    )
     ask_any_sentinel(cache, "SENTINEL", "FAILOVER", cache.facts.group)
-    wait(4, f"{target} being promoted", lambda: cache.info(target).get("role") == "master")
+    wait_until(f"{target} to be promoted", lambda: cache.info(target).get("role") == "master", 4, POLL_S)
     # Before the pause ends: what clients still hold back must be refused here, not accepted and lost.
     cache.ask(own, port, "operator", "REPLICAOF", target, str(port))
-    print(f"{target} leads the cache now")
+    print(f"{target} is the primary of the cache now")
 
 
 def ask_any_sentinel(cache: Cache, *words: str) -> str:
     """Ask the sentinels one after the other until one agrees. Raises the last refusal."""
-    refusal = Refused("there is no sentinel")
+    refusal = Failed("there is no sentinel")
     for address in sorted(cache.facts.sentinels, key=lambda each: each != cache.facts.own):
         try:
             return cache.ask(address, cache.facts.sentinel_port, "operator", *words, timeout_s=2)
-        except Refused as error:
+        except Failed as error:
             refusal = error
     raise refusal
 
 
 if __name__ == "__main__":
-    carry_out(handover, *sys.argv[1:])
+    carry_out(switch_over, *sys.argv[1:])
