@@ -7,12 +7,34 @@ from ipaddress import IPv4Network
 from types import MappingProxyType
 from typing import Any
 
+from holdfast.components import registry
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design import bind
+from holdfast.design.parse import parse
 from holdfast.model.contract import Component, Instance
+from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec, Ssh
+
+# Every engine that can serve a database, the default first. A new one meets the whole suite of promises by this.
+ENGINES = tuple(
+    each.name for each in sorted(registry().values(), key=lambda each: not each.default) if each.kind == "database"
+)
+
+
+def parsed(engine: str, hosts: str = "abc", more: str = "", layers: str = "") -> Spec:
+    """A file with a database on all hosts; ``more``: further keys, ``layers``: further layers. Raises SpecError."""
+    named = ", ".join(f"{name}: 10.0.0.{number}" for number, name in enumerate(hosts, 11))
+    text = f"name: shop\nhosts: {{{named}}}\nlayers: {{database: {{engine: {engine}}}, {layers}}}\n{more}"
+    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+
+
+def guarantees_of(engine: str) -> Guarantees:
+    """Those on three hosts, with the default options."""
+    given, guarantees = parsed(engine), registry()[engine].rules.guarantees
+    assert guarantees, f"{engine} does not say what it guarantees"
+    return guarantees(given, given.layers["database"])
 
 
 def spec(

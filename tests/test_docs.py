@@ -65,6 +65,10 @@ def test_the_page_of_components_is_fresh() -> None:
     must_be_fresh(ROOT / "docs/reference/components.md", pages.components_page())
 
 
+def test_the_page_of_databases_is_fresh() -> None:
+    must_be_fresh(ROOT / "docs/reference/databases.md", pages.databases_page())
+
+
 def test_the_page_of_faults_is_fresh() -> None:
     must_be_fresh(ROOT / "docs/reference/faults.md", pages.faults_page(design()))
 

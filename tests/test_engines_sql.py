@@ -1,4 +1,7 @@
-"""What the contract cannot express of postgres and haproxy: what they refuse, decide and read."""
+"""What the contract cannot express of postgres and haproxy: what they refuse, decide and read.
+
+What holds for every database engine is in `test_database_promises.py`.
+"""
 
 import json
 import re
@@ -40,27 +43,16 @@ def test_parameters_that_promises_hang_on_are_refused(name: str) -> None:
     assert problem.path == ("layers", "database", "parameters", name)
 
 
-def test_a_promise_that_no_failover_keeps_is_refused() -> None:
+def test_early_failover_keeps_a_promise_that_the_lease_cannot() -> None:
     (problem,) = refused(postgres.component, spec(apart("abc"), "abc", rto_s=10.0))
-    assert problem.path == ("promises", "rto")
     assert "up to 26 s" in problem.message
     assert "early_failover" in problem.hint
     assert refused(postgres.component, spec(apart("abc"), "abc", rto_s=10.0, early_failover=True)) == ()
-    assert refused(postgres.component, spec(apart("a"), "a", rto_s=10.0)) == ()
-
-
-def test_a_spec_without_the_engine_is_none_of_its_business() -> None:
-    empty = spec(apart("abc"))
-    assert placed(postgres.component, empty) == ()
-    assert refused(postgres.component, empty) == ()
-    assert weaknesses_of(postgres.component, empty) == ()
 
 
 @pytest.mark.parametrize(
     ("given", "words"),
     [
-        (spec(apart("a"), "a"), "runs on a only"),
-        (spec({"a": "x", "b": "x", "c": "x"}, "abc"), "all copies of the database are in zone x"),
         (spec(apart("abc"), "abc", durability=Durability.PERFORMANCE), "may lose some"),
         (spec(apart("ab"), "ab", durability=Durability.PROTECTION), "any one database host stops all writes"),
     ],

@@ -25,6 +25,7 @@ from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
 from holdfast.model.backup import Backups
 from holdfast.model.errors import UsageError
+from holdfast.model.guarantees import Feature
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, Moment
@@ -127,6 +128,10 @@ def _bring_data_back(
         return
     fits = fits_of(cluster, engine, moments[-1].at, keep_release)
     moment, operation = restoration(design, engine, shlex.join(asked), moments, readings, cluster.without, fits)
+    if guarantees := design.components[engine].rules.guarantees:
+        given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
+        for limit in given.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
+            say(limit)
     _restore_all(cluster, operation, moment, layer, yes)
 
 

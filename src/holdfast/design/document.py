@@ -224,7 +224,7 @@ class PromisesEntry(Section):
         json_schema_extra={"default": "availability"},
         description="What a commit waits for. performance: the leader's disk only, so a failover may lose the last "
         "commits. availability: one replica too, as long as there is one. protection: one replica always; without "
-        "one, writes stop.",
+        "one, writes stop. `check` warns if an engine has no such choice.",
     )
     site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="For a file with two sites.")
 

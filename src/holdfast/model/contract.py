@@ -11,6 +11,7 @@ from holdfast.model.component import Context, Declaration, Drain, Neighbour
 from holdfast.model.console import WebConsole
 from holdfast.model.diagnosis import Symptom
 from holdfast.model.fault import Fault, Milestone
+from holdfast.model.guarantees import Guarantees
 from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
 from holdfast.model.note import Note
@@ -36,6 +37,7 @@ class Rules:
     - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
       their texts, by option. Nothing of them is in the design.
     - ``not_in_lab``: options that `holdfast lab copy` leaves out: they reach the outside, or fit real servers only.
+    - ``guarantees``: of a database; `components/databases.py` derives rules from them.
     """
 
     check: Callable[[Spec, Layer], tuple[Problem, ...]] = lambda _spec, _layer: ()
@@ -47,6 +49,7 @@ class Rules:
     )
     not_in_lab: tuple[str, ...] = ()
     notes: Callable[[Spec, Layer], Iterable[Note]] = lambda _spec, _layer: ()
+    guarantees: Callable[[Spec, Layer], Guarantees] | None = None
 
 
 @dataclass(frozen=True, slots=True)

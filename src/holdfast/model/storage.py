@@ -117,9 +117,7 @@ class BackupOptions(Options):
         "without a database.",
     )
     keep: Days = Field(default="14d", description="How far back one can restore to any moment.")
-    schedule: TimeOfDay = Field(
-        default="02:30", description="When the daily backup begins (UTC). Every seventh day it is a full one."
-    )
+    schedule: TimeOfDay = Field(default="02:30", description="When the daily backup begins (UTC).")
     check: Mapping[str, str] = Field(
         default_factory=dict,
         description="Queries for the test restore, by database name. A result must not be empty, 0 or false.",

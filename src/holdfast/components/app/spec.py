@@ -167,7 +167,7 @@ class AppOptions(SiteOptions):
     longest_lock: Duration = Field(
         default="10s",
         description="How long before_release may block customers with a table lock. After that it is aborted, and "
-        "the old release stays.",
+        "the old release stays. Not with every database: see docs/reference/databases.md.",
     )
     build_packages: tuple[PackageName, ...] = Field(
         default=(), description="Debian packages needed only for the build, such as build-essential."

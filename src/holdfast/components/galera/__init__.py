@@ -1,10 +1,11 @@
 """MariaDB with Galera: every member has all changes, one of them takes the writes."""
 
+from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity
 from holdfast.components.galera.archive import back_up, give_back, inventory, open_copy, prove
 from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
-from holdfast.components.galera.notes import notes
+from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
 from holdfast.components.galera.recovery import restore, search
 from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
@@ -21,7 +22,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda _context: ("/var/lib/mysql",), replicated=True),
-    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
+    rules=database_rules(guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage)),
     leading=Leading(
         roles=("writer",),
         standby_roles=("replica",),

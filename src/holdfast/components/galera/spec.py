@@ -63,7 +63,7 @@ def is_arbitrator(context: Context) -> bool:
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse two hosts, which cannot tell who is cut off, a promise that no failover keeps, and wrong parameters."""
+    """Refuse two hosts, which cannot tell who is cut off, a misplaced arbitrator, and wrong parameters."""
     hosts, path = len(layer.hosts), ("layers", layer.name)
     found = []
     if hosts == LEAST_HOSTS - 1:
@@ -78,11 +78,6 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     elif arbitrator and hosts == 1:
         message = "an arbitrator keeps no data, and there is no other host"
         found.append(Problem((*path, "arbitrator"), message, "give the layer three hosts"))
-    if hosts >= LEAST_HOSTS and spec.promises.rto_s < FAILOVER_S:
-        message = (
-            f"rto is {spec.promises.rto_s:g} s, but nothing is saved for up to {FAILOVER_S:g} s when a host dies"
-        )
-        found.append(Problem(("promises", "rto"), message, f"promise {FAILOVER_S:g}s or more"))
     return (*found, *_parameters(layer))
 
 
@@ -98,20 +93,9 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a database without a copy or in one zone, and one of which nobody makes backups."""
-    hosts = layer.hosts
-    zones = {spec.host(name).zone for name in hosts if name != options_of(layer).arbitrator}
-    found = []
-    if len(hosts) == 1:
-        what = f"{layer.name} runs on {hosts[0]} only: losing it stops all reads and writes and may lose the data"
-        found.append(Finding(what, hosts[0], "give it three hosts"))
-    elif len(zones) == 1:
-        zone = zones.pop()
-        found.append(Finding(f"all copies of {layer.name} are in zone {zone}", zone, "move a host to another zone"))
-    if not spec.of_kind("backup"):
-        what = f"{layer.name} is in no backup: what somebody deletes is gone on all of its servers"
-        found.append(Finding(what, f"layers.{layer.name}", "add backup: {} under layers"))
-    return tuple(found)
+    """Name a database of which nobody makes backups."""
+    what = "the database is in no backup: what somebody deletes is gone on all of its servers"
+    return () if spec.of_kind("backup") else (Finding(what, f"layers.{layer.name}", "add backup: {} under layers"),)
 
 
 def outage(context: Context, loss: Loss) -> Outage:

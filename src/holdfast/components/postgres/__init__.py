@@ -1,10 +1,11 @@
 """PostgreSQL under Patroni: one leader that writes, replicas that follow and take over by themselves."""
 
+from holdfast.components.databases import database_rules
 from holdfast.components.postgres.activity import activity
 from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
+from holdfast.components.postgres.guarantees import guarantees
 from holdfast.components.postgres.names import own_names
-from holdfast.components.postgres.notes import notes
 from holdfast.components.postgres.operations import restore, search, switchover
 from holdfast.components.postgres.probes import irreplaceable, probes, violations, watches
 from holdfast.components.postgres.spec import PostgresOptions, check, outage, weaknesses
@@ -23,7 +24,7 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=lambda context: (own_names(context).data,), replicated=True),
-    rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
+    rules=database_rules(guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage)),
     leading=Leading(
         roles=("leader",),
         standby_roles=("sync standby",),

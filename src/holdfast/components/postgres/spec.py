@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Literal
 
 from pydantic import Field
@@ -93,9 +92,9 @@ def options_of(layer: Layer) -> PostgresOptions:
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse what cannot be: too many synchronous replicas, wrong parameters, a promise that no failover keeps."""
+    """Refuse what cannot be: too many synchronous replicas, and wrong parameters."""
     own = (*_name(layer), *_too_many(layer), *_parameters(layer))
-    return (*own, *_archiving(spec, layer), *_late(spec, layer), *_alone_at_site(spec, layer))
+    return (*own, *_archiving(spec, layer), *_alone_at_site(spec, layer))
 
 
 def _alone_at_site(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
@@ -121,18 +120,9 @@ def _too_many(layer: Layer) -> tuple[Problem, ...]:
     return (Problem(("layers", layer.name, "sync_replicas"), message, f"write {most} or less, or add hosts"),)
 
 
-def _late(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    takes_s, promised_s = _failover_s(layer, len(layer.hosts)), spec.promises.rto_s
-    if len(layer.hosts) < 2 or promised_s >= takes_s:
-        return ()
-    message = f"rto is {promised_s:g} s, but nothing is saved for up to {takes_s:g} s when the leader's host dies"
-    sooner = f", or set early_failover of layer {layer.name}" if takes_s == HOST_DEATH_S else ""
-    return (Problem(("promises", "rto"), message, f"promise {takes_s:g}s or more{sooner}"),)
-
-
-def _failover_s(layer: Layer, hosts: int) -> float:
+def failover_s(layer: Layer) -> float:
     """Return how long writes are away at most when the leader's host dies."""
-    early = options_of(layer).early_failover and hosts >= EARLY_HOSTS
+    early = options_of(layer).early_failover and len(layer.hosts) >= EARLY_HOSTS
     return EARLY_FAILOVER_S if early else HOST_DEATH_S
 
 
@@ -178,15 +168,6 @@ def _too_few(hosts: tuple[str, ...], name: str, value: Scalar) -> Wrong | None:
     return Wrong(f"{name} must be {len(hosts)} or more for {len(hosts)} hosts, not {value}", "remove it")
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a database without replica, in one zone, and promises that the engine cannot keep."""
-    hosts = layer.hosts
-    found = (*_copies(hosts), *_zones(spec, hosts), *_durability(spec, layer))
-    if len(spec.of_kind(layer.kind)) == 1:
-        return found
-    return tuple(replace(each, what=f"{layer.name}: {each.what}") for each in found)
-
-
 def _outage(seconds: float, what: str, lost: str = "") -> Outage:
     return Outage(seconds, what, lost, Impact.DATABASE)
 
@@ -204,25 +185,11 @@ def outage(context: Context, loss: Loss) -> Outage:
     if spec.promises.durability is Durability.PROTECTION and len(loss.left) <= options.sync_replicas:
         return _outage(LASTING, "nothing new is saved: a commit waits for a replica")
     lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
-    return _outage(_failover_s(context.layer, len(context.peers)), "nothing new is saved", lost)
+    return _outage(failover_s(context.layer), "nothing new is saved", lost)
 
 
-def _copies(hosts: tuple[str, ...]) -> tuple[Finding, ...]:
-    if len(hosts) > 1:
-        return ()
-    what = f"the database runs on {hosts[0]} only: losing it stops all reads and writes and may lose the data"
-    return (Finding(what, hosts[0], "give the database three hosts"),)
-
-
-def _zones(spec: Spec, hosts: tuple[str, ...]) -> tuple[Finding, ...]:
-    zones = {spec.host(name).zone for name in hosts}
-    if len(hosts) == 1 or len(zones) > 1:
-        return ()
-    zone = zones.pop()
-    return (Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone"),)
-
-
-def _durability(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+    """Name a durability that loses commits, or stops writes when one host dies."""
     promised = spec.promises
     if promised.durability is Durability.PERFORMANCE and promised.rpo_s == 0:
         what = "durability performance acknowledges a commit before a replica has it: a failover may lose some"

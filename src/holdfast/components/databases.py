@@ -1,0 +1,61 @@
+"""What `check` and `describe` say about every database, derived from the guarantees of its engine."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from holdfast.model.contract import Rules
+from holdfast.model.guarantees import Feature, Guarantees
+from holdfast.model.note import Note, Topic
+from holdfast.model.spec import Durability, Finding, Layer, Problem, Spec
+
+
+def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) -> Rules:
+    """Return an engine's own rules, and with them all that follows from its guarantees."""
+
+    def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+        found = (*_weaknesses(spec, guarantees(spec, layer)), *own.weaknesses(spec, layer))
+        which = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
+        return tuple(replace(each, what=which + each.what) for each in found)
+
+    return replace(
+        own,
+        check=lambda spec, layer: (*own.check(spec, layer), *_too_slow(spec, guarantees(spec, layer))),
+        weaknesses=weaknesses,
+        notes=lambda spec, layer: _notes(spec, guarantees(spec, layer)),
+        guarantees=guarantees,
+    )
+
+
+def _too_slow(spec: Spec, given: Guarantees) -> Iterator[Problem]:
+    takes_s, promised_s = given.failover_s, spec.promises.rto_s
+    if len(given.copies) > 1 and promised_s < takes_s:
+        message = f"rto is {promised_s:g} s, but writes stop for up to {takes_s:g} s when the leader's host dies"
+        yield Problem(("promises", "rto"), message, f"promise {takes_s:g}s or more{given.sooner}")
+
+
+def _weaknesses(spec: Spec, given: Guarantees) -> Iterator[Finding]:
+    zones = {spec.host(name).zone for name in given.copies}
+    if len(given.copies) == 1:
+        (host,) = given.copies
+        what = f"the database runs on {host} only: losing it stops all reads and writes and may lose the data"
+        yield Finding(what, host, "give the database three hosts")
+    elif len(zones) == 1:
+        zone = zones.pop()
+        yield Finding(f"all copies of the database are in zone {zone}", zone, "move a database host to another zone")
+    if spec.promises.durability is not Durability.AVAILABILITY and Feature.DURABILITY_MODES in given.lacks:
+        what = f"durability {spec.promises.durability} has no effect. {given.lacks[Feature.DURABILITY_MODES]}"
+        yield Finding(what.removesuffix("."), "promises", "choose durability availability, or another engine")
+
+
+def _notes(spec: Spec, given: Guarantees) -> Iterator[Note]:
+    replicated, backups = len(given.copies) > 1, spec.of_kind("backup")
+    alone = Note(Topic.ARCHITECTURE, f"{given.engine} runs on one server, without a replica.")
+    yield from given.notes if replicated else (alone,)
+    for matters, topic, *features in (
+        (spec.promises.durability is not Durability.AVAILABILITY, Topic.RISKS, Feature.DURABILITY_MODES),
+        (replicated, Topic.RISKS, Feature.LARGE_CHANGES, Feature.SESSION_DRAIN),
+        (backups, Topic.BACKUPS, Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK),
+        (spec.sources, Topic.RISKS, Feature.MIGRATION_GUARD),
+        (spec.sites, Topic.RISKS, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS),
+    ):
+        yield from (Note(topic, text) for text in given.limits(*features) if matters)

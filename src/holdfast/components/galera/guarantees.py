@@ -1,0 +1,32 @@
+"""What MariaDB with Galera guarantees, and what it cannot do."""
+
+from holdfast.components.galera.spec import FAILOVER_S, options_of
+from holdfast.model.guarantees import Feature, Guarantees
+from holdfast.model.note import Note, Topic
+from holdfast.model.spec import Layer, Spec
+
+LACKS = {
+    Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
+    "it. The last server with data goes on alone after the others were shut down, or beside an arbitrator.",
+    Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
+    Feature.EXACT_RESTORE: "MariaDB is restored to a whole second, without the transactions that began in it.",
+    Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications keep their release; no migration runs again.",
+    Feature.MIGRATION_GUARD: "A migration in MariaDB is not aborted when its locks block customers.",
+    Feature.STANDBY_REWIND: "MariaDB at the standby site starts from a whole dump, and needs a new one after a "
+    "restore or the loss of a site. For a large database that takes hours; meanwhile it cannot take over.",
+    Feature.COUNTED_LOSS: "When a site is lost, you learn until when MariaDB is complete, but not how much it lost.",
+}
+
+
+def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
+    """Return who takes writes, and the limits that an owner must know."""
+    options = options_of(layer)
+    writers = "One server takes all writes" if options.writers == "one" else "Every server with data takes writes"
+    votes = f" Server {options.arbitrator} only votes and keeps no data." if options.arbitrator else ""
+    replication = Note(
+        Topic.ARCHITECTURE,
+        f"MariaDB with Galera serves applications written for MySQL. {writers}, and a write is confirmed once the "
+        f"others have received it. Without a majority of its servers, it neither reads nor writes.{votes}",
+    )
+    copies = tuple(host for host in layer.hosts if host != options.arbitrator)
+    return Guarantees("MariaDB", copies, FAILOVER_S, (replication,), LACKS)

@@ -1,0 +1,41 @@
+"""What PostgreSQL under Patroni guarantees, and what it cannot do."""
+
+from holdfast.components.postgres.spec import EARLY_FAILOVER_S, EARLY_HOSTS, HOST_DEATH_S, failover_s, options_of
+from holdfast.model.guarantees import Feature, Guarantees
+from holdfast.model.note import Note, Topic
+from holdfast.model.spec import Durability, Layer, Spec
+
+LACKS = {
+    Feature.ALL_WRITE: "Only the leader of PostgreSQL takes writes.",
+    Feature.SESSION_DRAIN: "A switchover of PostgreSQL ends open transactions; the application must repeat them.",
+}
+_EARLY = Note(
+    Topic.RISKS,
+    f"The failover time of {EARLY_FAILOVER_S:g} s relies on early failover, a young part of Holdfast that has been "
+    f"tested in labs only. Without it, a failover takes up to {HOST_DEATH_S:g} s.",
+)
+_NOT_EARLY = Note(
+    Topic.ARCHITECTURE,
+    f"Early failover would cut a failover from {HOST_DEATH_S:g} s to {EARLY_FAILOVER_S:g} s. It is off, because it "
+    "is young and has been tested in labs only.",
+)
+
+
+def guarantees(spec: Spec, layer: Layer) -> Guarantees:
+    """Return what a commit waits for, and what the choice of failover costs."""
+    options, takes_s = options_of(layer), failover_s(layer)
+    safe = f"A write is confirmed once {options.sync_replicas + 1} servers have it on disk."
+    commits = {
+        Durability.PERFORMANCE: "A write is confirmed before a replica has it. That is faster, but a failover can "
+        "lose it.",
+        Durability.AVAILABILITY: f"{safe} If replicas are missing, the leader carries on with fewer copies.",
+        Durability.PROTECTION: f"{safe} If too few replicas are left, writes stop.",
+    }[spec.promises.durability]
+    replication = Note(
+        Topic.ARCHITECTURE,
+        "PostgreSQL has one leader, which takes all writes, and replicas with full copies. Electing a new leader "
+        f"takes a majority, so a split network cannot produce two. {commits}",
+    )
+    choice = (_EARLY if options.early_failover else _NOT_EARLY,) if len(layer.hosts) >= EARLY_HOSTS else ()
+    sooner = f", or set early_failover of layer {layer.name}" if takes_s == HOST_DEATH_S else ""
+    return Guarantees("PostgreSQL", layer.hosts, takes_s, (replication, *choice), LACKS, sooner)
