@@ -14,10 +14,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service.gate import Seen, View, against_leaving, excused
-from holdfast.host import commands
+from holdfast.host import commands, probing
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
-from holdfast.model import probing
 from holdfast.model.member import Member
 from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, Output, Probe, Reading, State, reading_of, worst
 from holdfast.model.task import leaves
@@ -97,7 +96,8 @@ def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, 
 
 
 def test_a_reader_gets_lines_that_end_as_on_unix() -> None:
-    assert processes.must(["printf", r"role:master\r\n"]) == "role:master\n"
+    argv = ("printf", r"role:master\r\n")
+    assert processes.must(argv) == probing.answer(Probe("p", argv, lambda _: SILENT)).stdout == "role:master\n"
 
 
 def test_a_question_that_timed_out_is_asked_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

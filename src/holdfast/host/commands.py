@@ -69,6 +69,11 @@ class Result(NamedTuple):
         last = " / ".join((self.stderr.strip() or self.stdout.strip()).splitlines()[-6:])
         return f"{self.program}: exit code {self.exit_code}" + (f": {last}" if last else "")
 
+    def as_text(self) -> "Result":
+        """Return it with all lines ending as on Unix. Readers of probes expect that, also of HTTP headers."""
+        stdout, stderr = (each.replace("\r\n", "\n").replace("\r", "\n") for each in (self.stdout, self.stderr))
+        return self._replace(stdout=stdout, stderr=stderr)
+
     def checked(self) -> str:
         """Return the standard output. Raises TimedOut, or Failed for any other failure."""
         if not self.ok:

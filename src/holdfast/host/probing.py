@@ -19,7 +19,7 @@ def probe_of(settings: Mapping[str, Any]) -> Probe:
 def answer(probe: Probe, factor: int = 1) -> Output:
     """Run a probe, with ``factor`` times its timeout."""
     # A group of its own, so that the timeout also ends what the probe has left in the background.
-    done = commands.run(probe.argv, probe.timeout_s * factor, process_group=0)
+    done = commands.run(probe.argv, probe.timeout_s * factor, process_group=0).as_text()
     return Output(done.exit_code) if done.timed_out else Output(done.exit_code, done.stdout, done.stderr)
 
 

@@ -1,7 +1,6 @@
 """How a request runs commands: with timeouts that stretch on a slow server, and at low priority if it only looks."""
 
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -52,8 +51,7 @@ def run(argv: Argv, timeout_s: float = 60.0, aside: bool = False) -> Result:
         done = commands.run(argv, timeout_s, on_start=lower_priority, env=env, start_new_session=True)
     else:
         done = commands.run(argv, timeout_s, stretch=True, env=env, process_group=0)
-    stdout, stderr = (re.sub(r"\r\n?", "\n", text) for text in (done.stdout, done.stderr))
-    return Result(" ".join(map(str, argv[:4])), done.exit_code, stdout, stderr)
+    return done.as_text()._replace(program=" ".join(map(str, argv[:4])))
 
 
 def must(argv: Argv, timeout_s: float = 60.0) -> str:
