@@ -8,7 +8,7 @@ import pytest
 from ruamel.yaml import YAML
 
 import house
-from holdfast.components.prometheus.service.members import figures
+from holdfast.components.prometheus.service.members import metrics
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
@@ -44,7 +44,7 @@ def settings(made: Design, host: str, name: str) -> Any:
     return json.loads(readable(found.content).partition("\n")[2])
 
 
-def test_two_hosts_keep_the_figures_of_all() -> None:
+def test_two_hosts_keep_the_metrics_of_all() -> None:
     made = design()
     for host in "ab":
         jobs = {each["job_name"]: each for each in settings(made, host, "prometheus.yml")["scrape_configs"]}
@@ -97,12 +97,12 @@ def test_readers_need_nothing_that_is_not_on_a_server() -> None:
         assert needed <= {"probes", "warnings", *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources)}, path
 
 
-def test_what_a_member_says_is_one_line_of_figures() -> None:
+def test_what_a_member_says_is_one_line_of_metrics() -> None:
     found = {
         "x": Reading(State.DOWN, "leader", 'it "hangs"\nfor\t5 s', {"lag": "7", "at": "b"}, remedy="wait"),
         "y": Reading(State.OK, warnings={Code.JOB_FAILED: "one", Code.JOB_DELAYED: "two"}),
     }
-    lines = list(figures(found, {"x": True, "y": False}))
+    lines = list(metrics(found, {"x": True, "y": False}))
     assert lines == [
         'holdfast_member_state{member="x",vital="true"} 4\n',
         'holdfast_member_role{member="x",vital="true",role="leader"} 1\n',
@@ -121,7 +121,7 @@ def test_every_alert_says_what_to_do() -> None:
     assert all(each["annotations"]["what"] and each["annotations"]["remedy"] for each in alerts)
 
 
-def test_every_alert_has_figures_that_bring_it_about() -> None:
+def test_every_alert_has_metrics_that_bring_it_about() -> None:
     """`tests/lab/test_alerts.py` puts them through the engine."""
     read = YAML(typ="safe").load
     cases = [case for file in house.ROOT.glob("tests/data/alerts*.yml") for case in read(file)["tests"]]

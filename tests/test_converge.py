@@ -359,7 +359,7 @@ def test_a_probe_that_only_timed_out_is_no_licence_to_change_members_together(la
     lab.roles(a="replica", b="replica", c="leader")
     lab.apply()
     for machine in (lab.machines["a"], lab.machines["b"]):
-        late = {"exit_code": 124, "stdout": "", "stderr": "no end within 3 s"}
+        late = {"exit_code": 124, "stdout": "", "stderr": "timed out after 3 s"}
         machine.probes[f"store@{machine.name}/role"] = late
     status = asyncio.run(lab.cluster().status())
     states = [reading.state for member, reading in status.members if member.component == "store"]

@@ -11,7 +11,7 @@ from devices import Json, ata, nvme, sas, write_sysfs
 from holdfast.components.hardware.readings import read_report
 from holdfast.components.hardware.service import history, smart, sysfs
 from holdfast.components.hardware.service.device import Device
-from holdfast.components.prometheus.service.members import figures
+from holdfast.components.prometheus.service.members import metrics
 from holdfast.design.cluster_status import Status, judge
 from holdfast.model.probes import Output, Reading, State
 from holdfast.views.status import status_lines
@@ -110,7 +110,7 @@ def test_values_become_metrics() -> None:
     clock = Device("clock", gauges={"offset in seconds": 2e-05, "drift in ppm": -300.0})
     reading = after([smart.disk("nvme0", nvme()), clock])
     assert reading.warning == "clock drifts by -300 ppm"
-    lines = "".join(figures({"hardware": reading}, {"hardware": False}))
+    lines = "".join(metrics({"hardware": reading}, {"hardware": False}))
     for end in ('media errors"} 0', 'share of rated writes (disk nvme0)"} 0.03', 'in seconds"} 0.00002'):
         assert f"{end}\n" in lines
 

@@ -35,7 +35,7 @@ def secret(own: Path) -> tuple[list[str], str, int]:
     return sorted(each.name for each in shadow.parent.iterdir()), shadow.read_text(), shadow.stat().st_uid
 
 
-def test_figures_are_written_through_no_link(own: Path) -> None:
+def test_metrics_are_written_through_no_link(own: Path) -> None:
     before, probes = secret(own), own.parent / "probes.json"
     probes.write_text("[]")
     (own / "members.prom").symlink_to("../etc/shadow")

@@ -27,7 +27,7 @@ class LocalWire:
             async with asyncio.timeout(timeout_s):
                 stdout, stderr = await process.communicate(stdin)
         except TimeoutError:
-            return Output(124, stderr=f"no end within {timeout_s:g} s")
+            return Output(124, stderr=f"timed out after {timeout_s:g} s")
         finally:
             await _end(process)
         return Output(process.returncode or 0, stdout.decode(errors="replace"), stderr.decode(errors="replace"))

@@ -26,12 +26,12 @@ TLS = f"{FOLDER}/tls"
 # Whether the server can open one of its blocks.
 BLOCK = "/usr/local/lib/holdfast/prometheus-block"
 # Where Debian's packages have their data.
-FIGURES, TOLD = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
+TSDB, TOLD = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
 HEAD = "# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.\n"
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
-    """Every host tells its figures; a server asks all who have some, and hands alerts to both who send them."""
+    """Every host exports metrics; a server scrapes all exporters, and sends alerts to both Alertmanagers."""
     own = Offer(MetricsTerms(OF_HOSTS, job="host", charts=CHARTS, limits=LIMITS), EXPORTER_PORT)
     if host.name not in servers(spec, layer):
         return Declaration((own,))
@@ -107,7 +107,7 @@ def _server(context: Context) -> Iterable[Part]:
     )
     yield File(BLOCK, render(__package__, "block.sh.j2"), mode=0o755)
     # When all its blocks are well, it is what was not yet written into one.
-    before = put_aside(SERVER, "prometheus", FIGURES, "opening storage failed", "wal", "chunks_head", test=BLOCK)
+    before = put_aside(SERVER, "prometheus", TSDB, "opening storage failed", "wal", "chunks_head", test=BLOCK)
     yield from _unit(SERVER, arguments, before)
     yield Unit(SERVER, verify=("promtool", "check", "config", config))
 
@@ -142,4 +142,4 @@ def _alertmanager(context: Context) -> Iterable[Part]:
 
 def data(context: Context) -> tuple[str, ...]:
     """Return the folder of the metrics, if this host keeps them."""
-    return (FIGURES,) if context.host.name in servers(context.spec, context.layer) else ()
+    return (TSDB,) if context.host.name in servers(context.spec, context.layer) else ()

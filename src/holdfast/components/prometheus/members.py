@@ -1,4 +1,4 @@
-"""What has every host ask its own members how they are, and tell it as figures: so `status` has a history."""
+"""Every host probes its own members and exports the result as metrics, so `status` has a history."""
 
 from holdfast.components.prometheus.rules import SELDOM_S
 from holdfast.model.component import Context, Drain, Neighbour
@@ -7,7 +7,7 @@ from holdfast.model.programs import LIBRARY, PROBES, probing
 from holdfast.model.templates import program, render
 
 PROGRAM = f"{LIBRARY}/prometheus-members"
-FIGURES = "/var/lib/prometheus/node-exporter/members.prom"
+TEXTFILE = "/var/lib/prometheus/node-exporter/members.prom"
 SERVICE, TIMER = "prometheus-members.service", "prometheus-members.timer"
 
 
@@ -31,4 +31,4 @@ def drain_host(_context: Context) -> Drain:
 
 
 def _unit(name: str) -> str:
-    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES, figures=FIGURES)
+    return render(__package__, f"{name}.j2", program=PROGRAM, probes=PROBES, textfile=TEXTFILE)

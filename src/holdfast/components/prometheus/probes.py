@@ -1,14 +1,14 @@
-"""Whether a host tells its figures, and its servers are ready."""
+"""Whether a host exports its metrics, and its servers are ready."""
 
 from holdfast.components.prometheus.build import (
     ALERTS,
     ALERTS_PORT,
     EXPORTER,
     EXPORTER_PORT,
-    FIGURES,
     SERVER,
     SERVER_PORT,
     TLS,
+    TSDB,
 )
 from holdfast.components.prometheus.readings import read_code, read_refusal
 from holdfast.components.prometheus.spec import servers
@@ -32,5 +32,5 @@ def probes(context: Context) -> tuple[Probe, ...]:
         Probe("exporter", (*ASK, *code, f"{host}:{EXPORTER_PORT}/"), read_code, (EXPORTER,), REQUEST_S),
         Probe("server", (*ASK, *code, f"{host}:{SERVER_PORT}/-/ready"), read_code, (SERVER,), REQUEST_S),
         Probe("alerts", (*ASK, *code, f"{host}:{ALERTS_PORT}/-/ready"), read_code, (ALERTS,), REQUEST_S),
-        aside(FIGURES, SERVER),
+        aside(TSDB, SERVER),
     )

@@ -1,4 +1,4 @@
-"""Options of the layer: how long figures are kept, and who is told; and what can be wrong with them."""
+"""Options of the layer: the retention of metrics, and who is alerted; and what can be wrong with them."""
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 # A dead server does not answer at all; one that is there may have much to read.
-CONNECT_S, TIMEOUT_S = 2.0, 10.0
+CONNECT_TIMEOUT_S, TIMEOUT_S = 2.0, 10.0
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
@@ -78,7 +78,7 @@ class Sources:
     def _ask(self, servers: Iterable[str], method: str, path: str, body: str, headers: Mapping[str, str]) -> str:
         reasons = []
         for server in sorted(servers, key=self._silent.__contains__):
-            connection = HTTPSConnection(server, timeout=CONNECT_S, context=self._tls)
+            connection = HTTPSConnection(server, timeout=CONNECT_TIMEOUT_S, context=self._tls)
             try:
                 connection.connect()
                 connection.sock.settimeout(TIMEOUT_S)

@@ -5,8 +5,9 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
-from holdfast.host import commands, files
+from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 
 from . import history, smart, sysfs
@@ -49,23 +50,15 @@ def clock() -> Device:
         return Device("clock", unreadable="chrony does not answer")
 
 
-def write(path: Path, data: object) -> None:
-    """Replace a file in one step."""
-    files.replace(path, json.dumps(data) + "\n")
-
-
 def main(report: Path) -> None:
     """Examine, and write. A history that a power cut has damaged starts again."""
     devices, now_s = (*disks(), *sysfs.devices(Path("/sys")), clock()), time.time()
     kept = report.with_name("history.json")
-    try:
-        before = json.loads(kept.read_text())
-    except (FileNotFoundError, ValueError):
-        before = []
+    before: list[Any] = records.read_or(list[Any], kept, [])
     after = history.extended(before, history.snapshot(devices, now_s))
     if after != before:
-        write(kept, after)
-    write(report, history.report(devices, after, now_s))
+        records.write(kept, after)
+    records.write(report, history.report(devices, after, now_s))
 
 
 if __name__ == "__main__":

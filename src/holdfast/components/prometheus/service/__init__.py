@@ -1,1 +1,1 @@
-"""A program for servers: how the members of a host are, as figures."""
+"""A program for servers: how the members of a host are, as metrics."""

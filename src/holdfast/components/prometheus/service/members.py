@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""prometheus-members PROBES FIGURES: asks all members of this host how they are, as `holdfast status` does.
+"""prometheus-members PROBES TEXTFILE: asks all members of this host how they are, as `holdfast status` does.
 
-PROBES: the questions, and who understands the answers. FIGURES: the file with what came of it, for the exporter.
+PROBES: the questions, and who understands the answers. TEXTFILE: the metrics, for the node exporter.
 """
 
 import json
@@ -19,11 +19,11 @@ UNAVAILABLE = -1
 NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
-def figures(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator[str]:
+def metrics(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator[str]:
     """Yield the lines that the exporter reads."""
     for member, reading in found.items():
         own = {"member": member, "vital": str(vital[member]).lower()}
-        # The figure of a state is its place among them.
+        # A state's value is its rank by severity.
         yield line("state", own, SEVERITY.index(reading.state) if reading.available else UNAVAILABLE)
         if reading.role:
             yield line("role", own | {"role": reading.role})
@@ -37,7 +37,7 @@ def figures(found: Mapping[str, Reading], vital: Mapping[str, bool]) -> Iterator
 
 
 def line(name: str, labels: Mapping[str, str], value: int | str = 1) -> str:
-    """Return one figure in the exporter's language."""
+    """Return one sample in Prometheus's text format."""
     plain = {key: "".join(sign if sign.isprintable() else " " for sign in text) for key, text in labels.items()}
     words = ",".join(f"{key}={json.dumps(text, ensure_ascii=False)}" for key, text in plain.items())
     return f"holdfast_member_{name}{{{words}}} {value}\n"
@@ -53,7 +53,7 @@ def main(probes: str, target: str) -> None:
     """Ask once, and write it down. What was well the time before is told in the journal, too."""
     settings = json.loads(Path(probes).read_text())
     found = readings(settings)
-    files.replace(Path(target), "".join(figures(found, {each["member"]: each["vital"] for each in settings})))
+    files.replace(Path(target), "".join(metrics(found, {each["member"]: each["vital"] for each in settings})))
     known = Path(f"{target}.complaints")
     before = known.read_text().splitlines() if known.exists() else []
     for each in complaints(found):

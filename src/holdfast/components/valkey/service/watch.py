@@ -9,6 +9,8 @@ import socket
 import ssl
 import sys
 
+from holdfast.host.peers import credentials
+
 from .cache import TIMEOUT_S, Facts, read_cache
 
 
@@ -36,17 +38,10 @@ class Session:
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
 
 
-def tls_context(folder: str) -> ssl.SSLContext:
-    """Return what a connection to this host's server needs."""
-    context = ssl.create_default_context(cafile=f"{folder}/ca.crt")
-    context.load_cert_chain(f"{folder}/host.crt", f"{folder}/host.key")
-    return context
-
-
 def main(path: str) -> None:
     """Answer until standard input ends; the connection is opened anew after a failure."""
     facts = read_cache(path).facts
-    context, session = tls_context(facts.tls), None
+    context, session = credentials(facts.tls), None
     for _ in sys.stdin:
         try:
             session = session or Session(facts, context)
