@@ -14,7 +14,8 @@ import pytest
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.readings import read_member
-from holdfast.components.galera.service import binlog_files, copies, run
+from holdfast.components.galera.service import binlog_files, partial_restore, run
+from holdfast.components.galera.service import restored_copy as galera_copy
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import host
 from holdfast.components.postgres.service import restored_copy, start
@@ -80,9 +81,9 @@ def test_the_number_of_a_dead_copy_is_not_taken_for_its_server(tmp_path: Path) -
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout
         process.stdout.readline()
-        assert copies.is_server_of(str(process.pid), tmp_path)
+        assert galera_copy.is_server_of(str(process.pid), tmp_path)
         process.communicate(b"\n")
-    assert not any(copies.is_server_of(str(pid), tmp_path) for pid in (process.pid, os.getpid(), "", "\0\0"))
+    assert not any(galera_copy.is_server_of(str(pid), tmp_path) for pid in (process.pid, os.getpid(), "", "\0\0"))
 
 
 def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
@@ -98,7 +99,7 @@ def test_a_replica_whose_rewind_was_cut_off_is_copied_anew() -> None:
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
     assert binlog_files.is_loss("DROP TABLE precious in shop")
     assert not binlog_files.is_loss(f"DROP TABLE shop.{binlog_files.LOADING}")
-    assert not binlog_files.is_loss(f"DROP TABLE shop.{copies.HALF}")
+    assert not binlog_files.is_loss(f"DROP TABLE shop.{partial_restore.HALF}")
     assert not binlog_files.is_loss("")
 
 

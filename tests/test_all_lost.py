@@ -15,14 +15,18 @@ import pytest
 from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import facts, run
+from holdfast.components.galera.service.catalog import NoBackupError, last_backup
 from holdfast.components.galera.service.decision import READY, Answer
-from holdfast.components.galera.service.kept import NoBackupError, last_backup
 from holdfast.components.restic.build import KNOWN
-from holdfast.components.restic.readings import STATE_LATE_S, read_files
-from holdfast.components.restic.service import notes, places, restoring, state
+from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service import cluster_state, progress, repository, restoring
+from holdfast.components.restic.service import settings as restic_settings
 from holdfast.components.restic.service.backups import back_up
 from holdfast.components.restic.state import STATE
+from holdfast.host import records
+from holdfast.host.errors import Failed
 from holdfast.model.backup import FETCHED_IN
+from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, put_values
 from holdfast.model.probes import Output, Reading, State
@@ -56,8 +60,8 @@ def test_the_state_is_fetched_from_where_one_host_sends_it() -> None:
         "b": [],
         "c": ["sftp://me@box:23//b/blog/sealed", "s3:https://store:9000/blog/blog/sealed"],
     }
-    for copy, repository in zip(made.state_copies(), sent["c"], strict=True):
-        assert repository in copy.files[copy.argv[-1]]
+    for copy, address in zip(made.state_copies(), sent["c"], strict=True):
+        assert address in copy.files[copy.argv[-1]]
 
 
 def test_no_copy_of_the_state_is_promised_that_nobody_makes() -> None:
@@ -71,7 +75,11 @@ def test_the_store_is_there_before_the_database_asks_it_and_both_before_the_appl
 
 
 def test_programs_and_design_mean_the_same_files() -> None:
-    assert tuple(map(str, (facts.SEED_WANTED, facts.SEEDED, state.STATE))) == (names.SEED_WANTED, names.SEEDED, STATE)
+    assert tuple(map(str, (facts.SEED_WANTED, facts.SEEDED, cluster_state.STATE))) == (
+        names.SEED_WANTED,
+        names.SEEDED,
+        STATE,
+    )
 
 
 @pytest.mark.parametrize(
@@ -80,8 +88,8 @@ def test_programs_and_design_mean_the_same_files() -> None:
         (9000, {"version": 1000.5}, State.OK, "sent"),
         (5, {"version": 900.0}, State.OK, "not sent yet"),
         (5, {"version": 900.0, "why": "Access Denied"}, State.DEGRADED, "not sent yet"),
-        (STATE_LATE_S + 1, {"version": 900.0}, State.DEGRADED, "not sent yet"),
-        (STATE_LATE_S + 1, {}, State.DEGRADED, "not sent yet"),
+        (STATE_LAG_S + 1, {"version": 900.0}, State.DEGRADED, "not sent yet"),
+        (STATE_LAG_S + 1, {}, State.DEGRADED, "not sent yet"),
     ],
 )
 def test_status_notices_a_storage_without_the_state(age_s: int, note: object, expected: State, fact: str) -> None:
@@ -175,12 +183,17 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         (tmp_path / "SETTINGS").write_text(json.dumps(known | {"applications": {"app": own}}))
         (tmp_path / "storage.key").chmod(0o600)
         (tmp_path / "KEY").write_text("the key of the backups")
-        paths = {notes: "SETTINGS ROOT LOCK KNOWN", places: "KEY CACHE", state: "STATE SENT"}
+        paths = {
+            restic_settings: "SETTINGS",
+            progress: "LOCK KNOWN",
+            repository: "KEY CACHE",
+            cluster_state: "STATE SENT",
+        }
         for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
             monkeypatch.setattr(module, name, tmp_path / name)
-        monkeypatch.setattr(restoring, "SILENT_S", 0)
-        monkeypatch.setattr(restoring, "soon", lambda: None)
-        places.restic(known["places"][0], "init")
+        monkeypatch.setattr(restoring, "SILENT_TIMEOUT_S", 0)
+        monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
+        repository.restic(restic_settings.settings().places[0], "init")
         yield text
 
 
@@ -214,19 +227,19 @@ def fetched(text: str, folder: Path) -> dict[str, str]:
 def test_the_newest_state_comes_back_without_the_key_of_the_backups(
     server: str, tmp_path: Path, silent: Event
 ) -> None:
-    def change(**contents: str) -> dict[str, Any]:
+    def change(**contents: str) -> cluster_state.Upload:
         write(tmp_path / "STATE", **contents)
         (tmp_path / "STATE/link").symlink_to(tmp_path / "KEY")
-        state.send_state()
-        (found,) = notes.noted(tmp_path / "SENT").values()
-        return dict(found)
+        cluster_state.upload_state()
+        (found,) = records.read(dict[str, cluster_state.Upload], tmp_path / "SENT").values()
+        return found
 
     assert fetched(server, tmp_path) == {}
     change(current="first", old="a release")
-    assert "why" not in change(current="second", new="another")
+    assert not change(current="second", new="another").why
     assert len(list((tmp_path / "storage/backups/blog/sealed/snapshots").iterdir())) == 1
     (tmp_path / "KEY").write_text("that of a cluster which was set up without join")
-    assert change(current="knows nothing of these backups")["foreign"]
+    assert change(current="knows nothing of these backups").foreign
     assert fetched(server, tmp_path) == {"current": "second", "new": "another"}
     silent.set()
     with pytest.raises(subprocess.CalledProcessError):
@@ -241,16 +254,16 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
     write(uploads, picture="old")
     write(invoices, first="1", second="2")
-    assert back_up("app", notes.settings()["places"]) == {}
+    assert back_up(["app"], restic_settings.settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()
-    with pytest.raises(places.Failed, match="nobody knows whether app has files"):
+    with pytest.raises(Failed, match="nobody knows whether app has files"):
         restoring.first("app")
-    assert not notes.is_known("app")
+    assert not progress.is_known("app")
     silent.clear()
     # As after a restore that was cut off.
-    notes.mark("app", str(invoices))
+    progress.mark("app", str(invoices))
     write(invoices, first="")
     assert is_due(tmp_path)
     restoring.first("app")

@@ -8,14 +8,16 @@ import pytest
 
 from holdfast.components.pgbackrest.inventory import read_inventory
 from holdfast.components.pgbackrest.service import restoring
-from holdfast.components.pgbackrest.service.backups import INVALID, due
-from holdfast.components.pgbackrest.service.copies import least_known, reached
-from holdfast.components.pgbackrest.service.engine import Failed, reason
-from holdfast.components.pgbackrest.service.listing import closed
-from holdfast.components.pgbackrest.service.log import gaps
+from holdfast.components.pgbackrest.service.backups import INVALID, due_kind
+from holdfast.components.pgbackrest.service.engine import reason
+from holdfast.components.pgbackrest.service.listing import unrestorable
+from holdfast.components.pgbackrest.service.restore_test import restored_until
+from holdfast.components.pgbackrest.service.wal import gaps
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import RestoreTest, least_recently_tested
 from holdfast.model.backup import Backup, Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import File
@@ -129,11 +131,11 @@ def made(kind: str, day: int, hour: int, minute: int) -> dict[str, Any]:
     ids=["none", "yesterday", "today", "by hand today", "full a week ago", "full six days ago"],
 )
 def test_a_backup_is_due_once_a_day_and_a_full_one_once_a_week(backups: list[dict[str, Any]], kind: str) -> None:
-    assert due(backups, NOW, "02:30") == kind
+    assert due_kind(backups, NOW.timestamp(), "02:30") == kind
 
 
 def test_before_its_time_todays_backup_is_not_due() -> None:
-    assert due([made("full", 17, 14, 0)], NOW, "14:00") == ""
+    assert due_kind([made("full", 17, 14, 0)], NOW.timestamp(), "14:00") == ""
 
 
 def test_who_reaches_a_repository_knows_more_and_the_earlier_moment_is_certain() -> None:
@@ -146,14 +148,15 @@ def test_who_reaches_a_repository_knows_more_and_the_earlier_moment_is_certain()
 
 
 def test_of_several_repositories_the_one_is_tried_that_was_tried_longest_ago() -> None:
-    assert least_known(("1", "2", "3"), {"1": {"at": 5}, "3": {"at": 4}}) == "2"
-    assert least_known(("1", "3"), {"1": {"at": 5}, "3": {"at": 4}}) == "3"
+    earlier = {"1": RestoreTest(at=5), "3": RestoreTest(at=4)}
+    assert least_recently_tested(("1", "2", "3"), earlier) == "2"
+    assert least_recently_tested(("1", "3"), earlier) == "3"
 
 
 def test_a_database_at_rest_is_as_new_as_its_backup() -> None:
     kept = [{"timestamp": {"start": 10, "stop": 20}}]
-    assert reached(0.0, kept) == 20, "nobody wrote since: the copy has seen no commit"
-    assert reached(30.0, kept) == 30
+    assert restored_until(0.0, kept) == 20, "nobody wrote since: the copy has seen no commit"
+    assert restored_until(30.0, kept) == 30
 
 
 def test_each_host_knows_its_own_proofs_and_the_newest_counts() -> None:
@@ -216,7 +219,7 @@ def test_no_range_ends_before_it_begins() -> None:
     made = {"label": "F", "type": "full", "timestamp": timestamp, "info": info}
     made["archive"] = {"start": first, "stop": first}
     # The next piece of log arrives before the one between: for a moment that is a gap, right after the backup.
-    missing = closed([made], {first: 43.0, late: 46.0})
+    missing = unrestorable([made], {first: 43.0, late: 46.0})
     assert missing == [(45.0, 0.0)]
     told = {"stanza": "shop", "repository": 1, "backups": [made], "error": "", "newest": 46.0}
     for open_gap in (missing, [(43.0, 0.0)]):
@@ -247,7 +250,7 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
     monkeypatch.setattr(restoring, "info", info)
     monkeypatch.setattr(restoring, "repositories", lambda _path: range(1, len(codes) + 1))
     monkeypatch.setattr(restoring, "stanza_of", lambda _data: "postgres")
-    monkeypatch.setattr(restoring, "place_of", lambda number: f"place {number}")
+    monkeypatch.setattr(restoring, "location_of", lambda number: f"place {number}")
     if found is None:
         with pytest.raises(Failed, match="place 2"):
             restoring.is_backed_up("/data")

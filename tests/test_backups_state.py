@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.components.pgbackrest.build import SENT
 from holdfast.components.pgbackrest.readings import read_backup
-from holdfast.components.pgbackrest.service import state
-from holdfast.components.pgbackrest.service.engine import Data, written
+from holdfast.components.pgbackrest.service import cluster_state as state
+from holdfast.host import records
 from holdfast.model.probes import Output, State
 from test_all_lost import read, write
 
@@ -24,7 +24,7 @@ from test_all_lost import read, write
         ({"2": {"foreign": True}}, State.DEGRADED, "holdfast join"),
     ],
 )
-def test_status_tells_why_a_repository_lacks_the_state(notes: Data, expected: State, words: str) -> None:
+def test_status_tells_why_a_repository_lacks_the_state(notes: object, expected: State, words: str) -> None:
     found = read_backup(Output(0, f"upkeep sent={json.dumps(notes)}\nclock now=1000\n"), {"2": "c"})
     assert (found.state, words in found.reason) == (expected, True)
 
@@ -45,20 +45,24 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "repository"
 
 
-def upkeep(repository: Path, key: str, **contents: str) -> Data:
+def upkeep(repository: Path, key: str, **contents: str) -> state.Upload:
     """Copy a state as a cluster does that has this key of backups; return the note."""
     options = f"repo1-path={repository}\nrepo1-cipher-type=aes-256-cbc\nrepo1-cipher-pass={key}\n"
     (repository.parent / "OWN").write_text(f"[global]\nlog-level-console=warn\nlog-level-stderr=off\n{options}")
     write(repository.parent / "STATE", **contents)
-    state.keep_state()
-    return dict(written(repository.parent / "SENT")["1"])
+    state.upload_state()
+    return recorded()
+
+
+def recorded() -> state.Upload:
+    return records.read(dict[int, state.Upload], state.SENT)[1]
 
 
 def test_a_vault_replaces_its_own_state_and_no_other(repository: Path) -> None:
     upkeep(repository, "ours", current="first", old="a release")
     rotated = {"current": "sealed with a new recovery key", "new": "the release, sealed anew"}
-    assert "version" in upkeep(repository, "ours", **rotated)
-    assert upkeep(repository, "theirs", current="set up without join") == {"foreign": True}
+    assert upkeep(repository, "ours", **rotated).version
+    assert upkeep(repository, "theirs", current="set up without join") == state.Upload(foreign=True)
     assert read(repository / "state") == rotated
 
 
@@ -67,17 +71,17 @@ def test_a_repository_of_an_older_version_belongs_to_the_key_of_its_backups(repo
     (repository / "backup/postgres").mkdir(parents=True)
     (repository / state.OWNER).rename(repository / "backup/postgres/backup.info.copy")
     (repository / "backup/postgres/backup.info").write_text("damaged")
-    assert upkeep(repository, "theirs", current="set up without join") == {"foreign": True}
+    assert upkeep(repository, "theirs", current="set up without join") == state.Upload(foreign=True)
     assert read(repository / "state") == {"current": "first", "old": "a release"}
-    assert "version" in upkeep(repository, "ours", current="second")
+    assert upkeep(repository, "ours", current="second").version
     assert read(repository / "state") == {"current": "second"}
 
 
 def test_a_failed_copy_is_noted_and_tried_again(repository: Path) -> None:
     repository.mkdir()
     (repository / "state").touch()
-    assert "Not a directory" in upkeep(repository, "ours", current="first")["why"]
+    assert "Not a directory" in upkeep(repository, "ours", current="first").why
     (repository / "state").unlink()
-    state.keep_state()
+    state.upload_state()
     assert read(repository / "state") == {"current": "first"}
-    assert "why" not in written(repository.parent / "SENT")["1"]
+    assert not recorded().why

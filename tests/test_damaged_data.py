@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.base.service import put_aside
-from holdfast.components.restic.service import mending, notes
+from holdfast.components.restic.service import progress, repair
 from holdfast.host import ledger as ledgers
 from holdfast.model.probes import Output, read_aside
 
@@ -72,9 +72,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (root / "config").write_text("config")
     written(root / "keys")
     for name in ("DAMAGED", "OWED", "SPARE"):
-        path = tmp_path / name.lower()
-        monkeypatch.setattr(notes, name, path)
-        monkeypatch.setattr(mending, name, path)
+        monkeypatch.setattr(repair, name, tmp_path / name.lower())
     return root
 
 
@@ -91,33 +89,34 @@ def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
         written(repository / folder)
     # So many bytes are left of each.
     broken = {written(repository / folder, left) for folder, left in (("locks", 20), ("index", 50), ("data/ab", 0))}
-    assert set(mending.damaged(repository)) == broken
+    assert set(repair.damaged(repository)) == broken
 
 
 def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:
-    assert mending.keep_spare(repository)
+    assert repair.keep_spare(repository)
     (repository / "config").write_text("")
     for key in (repository / "keys").iterdir():
         key.unlink()
-    assert mending.keep_spare(repository)
+    assert repair.keep_spare(repository)
     assert (repository / "config").read_text() == "config"
     assert len(list((repository / "keys").iterdir())) == 1
 
 
 def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) -> None:
     (repository / "config").unlink()
-    assert not mending.keep_spare(repository)
+    assert not repair.keep_spare(repository)
     assert not (repository / "keys").exists()
 
 
-def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path) -> None:
+def test_notes_that_were_cut_off_are_forgotten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "note.json"
-    notes.note(path, newest={"a": 1})
-    notes.note(path, wrong={})
-    assert notes.noted(path) == {"newest": {"a": 1}, "wrong": {}}
+    monkeypatch.setattr(progress, "PROGRESS", path)
+    progress.record(newest={"a": 1})
+    progress.record(wrong={"b": "silent"})
+    assert progress.progress() == progress.Progress(newest={"a": 1}, wrong={"b": "silent"})
     for rest in ("", '{"newest": {"a"'):
         path.write_text(rest)
-        assert notes.noted(path) == {}
+        assert progress.progress() == progress.Progress()
 
 
 @pytest.mark.parametrize("rest", ["", '{"files": {"/etc/ho'])

@@ -1,17 +1,20 @@
 """Files of applications: who saves them, where, and which backup is taken."""
 
 import json
-import subprocess
 from typing import Any
 
 import pytest
 
 from holdfast.components.restic.inventory import read_inventory
-from holdfast.components.restic.service import places
+from holdfast.components.restic.service import repository
+from holdfast.components.restic.service.repository import Listing, Snapshot
 from holdfast.components.restic.service.restoring import newest_of
+from holdfast.components.restic.service.settings import Repository, Settings
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
+from holdfast.host.commands import Result
+from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
@@ -90,16 +93,16 @@ def test_what_can_be_restored_never_ends_before_it_begins() -> None:
 
 
 def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.components.restic.service.restoring.settings", lambda: {"host": "a"})
+    monkeypatch.setattr("holdfast.components.restic.service.restoring.settings", lambda: Settings("a", 1, (), {}))
 
-    def backup(begun: float, application: str = "wiki", host: str = "a", undo: bool = False) -> dict[str, Any]:
-        return {"begun": begun, "application": application, "host": host, "undo": undo}
+    def backup(begun: float, application: str = "wiki", host: str = "a", undo: bool = False) -> Snapshot:
+        return Snapshot("", host, begun, begun, application=application, undo=undo)
 
-    near, far, dead = ({"place": name} for name in ("near", "far", "dead"))
-    answers: list[Any] = [
-        (near, [backup(1), backup(4), backup(3, undo=True)]),
-        (far, [backup(2), backup(2.5, host="b"), backup(2.6, application="app")]),
-        (dead, "dead does not answer"),
+    near, far, dead = (Repository(name, "") for name in ("near", "far", "dead"))
+    answers = [
+        Listing(near, [backup(1), backup(4), backup(3, undo=True)]),
+        Listing(far, [backup(2), backup(2.5, host="b"), backup(2.6, application="app")]),
+        Listing(dead, error="dead does not answer"),
     ]
     assert newest_of("wiki", answers, 3.5) == (far, backup(2))
     assert newest_of("wiki", answers, 3.5, undo=True) == (near, backup(3, undo=True))
@@ -108,6 +111,6 @@ def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: 
 
 def test_an_error_is_told_without_its_stack_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     said = "unexpected EOF\nmain.runBackup\n\tcmd_backup.go:560\nruntime.goexit\n\truntime/asm_amd64.s:1700\n"
-    monkeypatch.setattr(places, "run", lambda *words, **_: subprocess.CompletedProcess(words, 1, "", said))
-    with pytest.raises(places.Failed, match=r"^b: unexpected EOF$"):
-        places.restic({"place": "b"}, "backup")
+    monkeypatch.setattr(repository, "run", lambda *_, **__: Result("restic", 1, "", said))
+    with pytest.raises(Failed, match=r"^b: unexpected EOF$"):
+        repository.restic(Repository("b", ""), "backup")

@@ -4,40 +4,44 @@ import subprocess
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from holdfast.components.galera.service.archive import answer, is_due, last_time
-from holdfast.components.galera.service.kept import (
-    Kept,
+from holdfast.components.galera.service.archive import due_repositories, listing
+from holdfast.components.galera.service.archive_progress import Archived, Progress
+from holdfast.components.galera.service.catalog import (
+    Entry,
     NoBackupError,
     base_of,
+    binlogs_after,
     history_at,
-    lacks_log,
-    log_from,
+    lacks_binlog,
     reach_of,
 )
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.galera.service.roles import archivist
 from holdfast.components.galera.service.state import RecoveryTarget
-from holdfast.components.restic.service.streams import outdated
+from holdfast.components.restic.service.repository import Snapshot
+from holdfast.components.restic.service.retention import expired_streams
+from holdfast.model.backup_schedule import last_scheduled
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 DAY = 86400.0
 
 
-def full(ended: float, after: int, history: str = "one", place: str = "b") -> Kept:
-    return Kept(place, f"f{ended:.0f}", "all", "c", ended - 10, ended, 1, 1, True, history, after)
+def full(ended: float, after: int, history: str = "one", place: str = "b") -> Entry:
+    return Entry(place, f"f{ended:.0f}", "all", "c", ended - 10, ended, 1, 1, True, history, after)
 
 
-def log(after: int, upto: int, begun: float, host: str = "c", history: str = "one") -> Kept:
+def log(after: int, upto: int, begun: float, host: str = "c", history: str = "one") -> Entry:
     name = f"binlog.{after}"
-    return Kept("b", f"{host}{upto}", name, host, begun, begun, 1, 1, False, history, after, upto, begun - 5)
+    return Entry("b", f"{host}{upto}", name, host, begun, begun, 1, 1, False, history, after, upto, begun - 5)
 
 
 def test_the_log_of_one_member_goes_on_where_that_of_another_ends() -> None:
     kept = (full(100, 5), log(5, 20, 110), log(0, 30, 120, "b"), log(30, 40, 130, "b"), log(50, 60, 150, "b"))
-    chain = log_from(kept, kept[0], 8)
+    chain = binlogs_after(kept, kept[0], 8)
     assert [(each.host, each.upto) for each in chain] == [("c", 20), ("b", 30), ("b", 40)]
     assert reach_of(kept, "one", 0) == 40
     assert reach_of(kept[1:], "one", 0) is None
@@ -71,26 +75,32 @@ def test_a_goal_ends_before_what_it_must_not_have() -> None:
 
 def test_a_moment_behind_missing_log_is_not_taken_for_reached() -> None:
     kept = (full(100, 5), log(5, 20, 140), log(30, 40, 200))
-    assert [lacks_log(kept, kept[0], RecoveryTarget("one", at=at), 20) for at in (130, 170)] == [False, True]
-    assert [lacks_log(kept, kept[0], RecoveryTarget("one", 130, before), 20) for before in (21, 22)] == [False, True]
-    assert not lacks_log(kept[:2], kept[0], RecoveryTarget("one", at=170), 20), "nobody wrote since"
+    assert [lacks_binlog(kept, kept[0], RecoveryTarget("one", at=at), 20) for at in (130, 170)] == [False, True]
+    assert [lacks_binlog(kept, kept[0], RecoveryTarget("one", 130, before), 20) for before in (21, 22)] == [
+        False,
+        True,
+    ]
+    assert not lacks_binlog(kept[:2], kept[0], RecoveryTarget("one", at=170), 20), "nobody wrote since"
 
 
 def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
     kept = [full(100, 5), log(5, 20, 140), full(200, 9, "two"), log(9, 12, 230, history="two")]
-    found = answer("b", kept, "")
+    found: Any = listing("b", kept, "")
     assert (found["gaps"], found["newest"], len(found["backups"])) == ([(140, 200)], 230, 2)
-    assert answer("b", [], "")["problem"] == "no backup yet"
+    assert listing("b", [], "")["problem"] == "no backup yet"
 
 
 def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:
-    known = {"why": "", "backup": last_time(NOON, "02:30") + 60, "gap": False}
-    assert not is_due(NOON, "02:30", known)
-    assert is_due(NOON + DAY, "02:30", known)
-    assert is_due(NOON, "02:30", known | {"gap": True})
-    assert is_due(NOON, "02:30", known | {"backup": 0})
-    assert not is_due(NOON, "02:30", known | {"backup": 0, "why": "b does not answer"})
-    assert last_time(NOON, "12:30") < NOON - DAY / 2
+    def is_due(now: float, **changes: Any) -> bool:
+        known = replace(Archived(backup=last_scheduled(NOON, "02:30") + 60), **changes)
+        return due_repositories(now, "02:30", Progress(places={"b": known})) == ["b"]
+
+    assert not is_due(NOON)
+    assert is_due(NOON + DAY)
+    assert is_due(NOON, gap=True)
+    assert is_due(NOON, backup=0)
+    assert not is_due(NOON, backup=0, why="b does not answer")
+    assert last_scheduled(NOON, "12:30") < NOON - DAY / 2
 
 
 def test_who_takes_no_writes_makes_the_backups_if_there_is_such_a_member() -> None:
@@ -101,8 +111,8 @@ def test_who_takes_no_writes_makes_the_backups_if_there_is_such_a_member() -> No
 
 
 def test_only_what_leads_to_a_moment_that_is_kept_stays_in_a_place() -> None:
-    def stored(what: str, name: str, begun: float, number: str) -> dict[str, object]:
-        return {"id": number, "of": "galera", "host": "c", "what": what, "name": name, "begun": begun, "ended": begun}
+    def stored(what: str, name: str, begun: float, number: str) -> Snapshot:
+        return Snapshot(number, "c", begun, begun, of="galera", what=what, name=name)
 
     found = [
         stored("log", "1", 10, "too old"),
@@ -113,8 +123,8 @@ def test_only_what_leads_to_a_moment_that_is_kept_stays_in_a_place() -> None:
         stored("log", "3", 40, "the file"),
         stored("full", "all", 60, "new"),
     ]
-    assert outdated(found, 50) == ["too old", "older", "log of the older", "half of a file"]
-    assert outdated(found, 15) == ["half of a file"]
+    assert expired_streams(found, 50) == ["too old", "older", "log of the older", "half of a file"]
+    assert expired_streams(found, 15) == ["half of a file"]
 
 
 # Where files are when the power is cut in the middle of either.
@@ -149,5 +159,5 @@ def test_data_are_replaced_and_come_back_wherever_that_was_cut_off(tmp_path: Pat
 
 
 def test_a_backup_of_another_place_is_as_good() -> None:
-    kept = (full(100, 5), replace(full(200, 9), place="c"))
-    assert base_of(kept, RecoveryTarget("one")).place == "c"
+    kept = (full(100, 5), replace(full(200, 9), repository="c"))
+    assert base_of(kept, RecoveryTarget("one")).repository == "c"

@@ -12,7 +12,7 @@ from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
 from holdfast.components.galera.parameters import fault_of, written
 from holdfast.components.galera.service.arbitrate import has_ended, obstacle
-from holdfast.components.galera.service.archive import answer
+from holdfast.components.galera.service.archive import listing
 from holdfast.components.galera.service.metrics import page
 from holdfast.components.galera.service.reload import changes
 from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
@@ -207,6 +207,6 @@ def test_an_arbitrator_is_one_of_the_hosts() -> None:
 def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_them() -> None:
     design = make_design(parse(WITH_ARBITRATOR, "cluster.yaml", lambda *_: ""))
     contexts = tuple(design.contexts[each] for each in design.of("sitedb"))
-    (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([answer("b", [], "")])))
+    (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([listing("b", [], "")])))
     assert found.database == "sitedb"
     assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]

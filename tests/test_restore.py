@@ -23,7 +23,7 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError
 from holdfast.model.task import Task
-from holdfast.runner.operation import Operation, open_copy, restoration
+from holdfast.runner.operation import Operation, open_copy, prove, restoration
 from holdfast.wire.base import Address
 from sqlkit import facts
 
@@ -295,6 +295,21 @@ def test_a_search_without_success_says_why() -> None:
 
 
 # A copy beside the database
+
+
+def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead() -> None:
+    whole = make_design(parse(f"{CLUSTER}  cache: {{}}\n", "cluster.yaml", lambda *_: "0" * 64))
+    now = BEFORE | {
+        each: Reading(State.OK, whole.components["valkey"].leading.roles[0]) for each in whole.of("valkey")
+    }
+
+    def host(changes: dict[Member, Reading]) -> str:
+        (task,) = prove(whole, NOW, now | changes).steps
+        assert isinstance(task, Task)
+        return task.member.host
+
+    assert host({}) == "b"
+    assert host({member("b"): Reading(State.DOWN)}) == "c"
 
 
 def test_a_copy_is_made_where_nobody_leads() -> None:

@@ -12,8 +12,8 @@ from holdfast.components.pki.service import renew
 from holdfast.components.postgres.service import restored_copy
 from holdfast.components.prometheus.service import members
 from holdfast.components.restic.service import restoring
-from holdfast.components.restic.service.places import Failed
 from holdfast.host import files
+from holdfast.host.errors import Failed
 from test_onhost_files import let_everybody_in
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")

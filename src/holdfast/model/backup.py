@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.model.probes import Output
@@ -29,14 +29,25 @@ class Backup:
     stored_bytes: int
 
 
+def time_of(seconds: float) -> datetime:
+    """Return a time that a server has given in seconds since 1970."""
+    return datetime.fromtimestamp(seconds, UTC)
+
+
+def full_backup(listed: Mapping[str, Any]) -> Backup:
+    """Return a backup as our own programs list one."""
+    begun, ended = time_of(listed["begun"]), time_of(listed["ended"])
+    return Backup(listed["id"], "full", begun, ended, listed["data_bytes"], listed["stored_bytes"])
+
+
 @dataclass(frozen=True, slots=True)
 class Backups:
     """What one repository has of one database, oldest first.
 
     ``database``: what its members are called; ``place``: where the repository is. ``newest``: what was committed
-    before this moment can be brought back; None when nothing can. ``gaps``: from when to when it cannot, as log is
-    missing. ``proven``: when a backup of it was last restored
-    and checked. ``problem``: why this is not known, or not well.
+    before this moment can be brought back; None when nothing can. ``gaps``: from when to when it cannot, as WAL
+    or binlog is missing. ``proven``: when it last passed a restore test.
+    ``problem``: why this is not known, or not well.
     """
 
     database: str
@@ -119,14 +130,14 @@ class StateCopy:
 def merged(answers: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
     """Return what several members say as one: of each repository what the one says that knows most, then least.
 
-    Who sees that something is wrong is right, unless it could not reach the place, and another one could. Of two
+    Who sees that something is wrong is right, unless it could not reach the repository, and another one could. Of two
     moments the earlier one is certain.
     """
     found: dict[tuple[str, str], Backups] = {}
     for each in (one for answer in answers for one in answer):
         key = (each.database, each.place)
         known = found.get(key, each)
-        # Each host knows of its own proofs only.
+        # Each host knows of its own restore tests only.
         proven = max((one.proven for one in (known, each) if one.proven), default=None)
         found[key] = replace(min(known, each, key=_certainty), proven=proven)
     return tuple(found[key] for key in sorted(found))

@@ -179,17 +179,3 @@ def worst(readings: tuple[Reading, ...]) -> Reading:
     busy = {what: seconds for reading in readings for what, seconds in reading.busy.items()}
     timed_out = any(reading.timed_out for reading in readings)
     return replace(chosen, role=role, facts=facts, warnings=warnings, busy=busy, timed_out=timed_out)
-
-
-def state_fault(place: str, note: Mapping[str, Any]) -> str:
-    """Return why a place lacks the cluster's state, "" for no reason.
-
-    ``note``: of the last attempt to copy it there: ``why`` that failed, or that the place is ``foreign``.
-    """
-    if note.get("foreign"):
-        # While a server keeps a state, `join` takes that one and asks no storage.
-        return (
-            f"{place} has the backups and the state of another vault, which are left alone: to go on with them, "
-            "reinstall the servers and run holdfast join in a fresh folder; to start anew, back up to another place"
-        )
-    return f"{place} lacks the cluster's state, with the key of the backups: {note['why']}" if note.get("why") else ""

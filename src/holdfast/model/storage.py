@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 from holdfast.model.fields import matching
+from holdfast.model.retention import DEFAULT_RETENTION
 from holdfast.model.spec import Layer, Options, Spec
 
 Word = Annotated[str, AfterValidator(matching("[!-~]+", "one word"))]
@@ -116,7 +117,9 @@ class BackupOptions(Options):
         description="Places that each keep a whole set of backups. By default two hosts of the layer, if possible "
         "without a database.",
     )
-    keep: Days = Field(default="14d", description="How far back one can restore to any moment.")
+    keep: Days = Field(
+        default=DEFAULT_RETENTION, description="Retention: how far back point-in-time recovery reaches."
+    )
     schedule: TimeOfDay = Field(default="02:30", description="When the daily backup begins (UTC).")
     check: Mapping[str, str] = Field(
         default_factory=dict,

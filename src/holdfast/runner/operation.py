@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from holdfast.design.design import Design
 from holdfast.model.backup import Copy
 from holdfast.model.member import Member
-from holdfast.model.probes import Reading
+from holdfast.model.probes import Reading, State
 from holdfast.model.restore import Moment
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
@@ -111,7 +111,9 @@ def prove(design: Design, asked: datetime, readings: Mapping[Member, Reading]) -
         make = engine.backups.prove
         found = ((each.host, make(design.contexts[each], asked)) for each in design.of(name)) if make else ()
         if tasks := {host: task for host, task in found if task}:
-            steps.append(tasks[_least_busy(design, tasks, readings)])
+            # Of several databases, the one that is tested counts first.
+            others = [host for host, task in tasks.items() if not _leads(design, task.member, readings)]
+            steps.append(tasks[_least_busy(design, others or tasks, readings)])
     if not steps:
         raise RunError(NO_BACKUPS)
     return Operation("backup prove", tuple(steps))
@@ -186,14 +188,25 @@ def files_back(
     return tuple(task for task in tasks if task)
 
 
+def _leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
+    return member in readings and readings[member].role in design.components[member.component].leading.roles
+
+
 def _least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
-    """Return a host that leads nothing, if there is one: it serves no writes."""
-    leading = {
-        member.host
-        for member, each in readings.items()
-        if each.role in design.components[member.component].leading.roles
-    }
-    return min(hosts, key=lambda host: (host in leading, host))
+    """Return the host with the fewest leaders of databases, then with healthy databases, then without other leaders.
+
+    A database's leader refuses a restore test; that of a cache, or the holder of an address, only has more to do.
+    """
+
+    def rank(host: str) -> tuple[int, bool, bool, str]:
+        own = [
+            (design.components[member.component], each) for member, each in readings.items() if member.host == host
+        ]
+        leading = [engine for engine, each in own if each.role in engine.leading.roles]
+        sick = any(engine.kind == "database" and each.state is not State.OK for engine, each in own)
+        return sum(engine.kind == "database" for engine in leading), sick, bool(leading), host
+
+    return min(hosts, key=rank)
 
 
 def restoration(

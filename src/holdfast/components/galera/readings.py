@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.model import backup_status as status
 from holdfast.model.probes import Output, Reading, State, object_in
-from holdfast.model.warnings import Code, Warned, by_code
+from holdfast.model.warnings import Warned, by_code
 
 # `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
 _DONOR, _SYNCED = 2, 4
@@ -51,46 +51,27 @@ def read_vote(output: Output) -> Reading:
     return Reading(State.STARTING, reason=why) if why else Reading(State.OK, "arbitrator")
 
 
-# Looked after twice a minute, unless the host is very busy; backups are made once a day.
-SILENT_S, LATE_S, OLD_S = 600.0, 180.0, 30 * 3600.0
-
-
 def read_archive(output: Output) -> Reading:
-    """Read what is noted of backups. All of it are warnings: the database serves as well without them."""
+    """Read the record of backups. Their faults are only warnings: the database serves as well without them."""
     found = object_in(output.stdout)
     if output.exit_code or "now" not in found:
         return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'nothing was said'}")
     note = found["note"]
-    proofs = note.get("proofs", {}).values()
-    facts = {name: str(note[name]) for name in ("newest_backup", "given", "opened") if name in note}
-    if proofs:
-        facts["proven"] = str(max(each.get("proven", 0) for each in proofs))
-    return Reading(State.OK, facts=facts, warnings=by_code(_wrong(note, float(found["now"]))))
+    tests = [(f"on {place}", each) for place, each in note.get("proofs", {}).items()]
+    facts = {name: str(note[name]) for name in ("newest_backup", "given", "opened") if note.get(name)}
+    warnings = by_code((*_backups(note, float(found["now"])), *status.failed_restore_tests(tests)))
+    return Reading(State.OK, facts=facts | status.proven(tests), warnings=warnings)
 
 
-def _wrong(note: Mapping[str, Any], now: float) -> Iterator[Warned]:
-    if "at" in note and now - note["at"] > SILENT_S:
-        yield Code.BACKUP_TIMER_STALLED, f"nobody has looked after the log of the database since {_words(note['at'])}"
+def _backups(note: Mapping[str, Any], now: float) -> Iterator[Warned]:
+    yield from status.stalled(note.get("at", 0), now)
     for place, each in note.get("places", {}).items():
-        if each["why"] and now - each.get("since", now) > LATE_S:
-            yield (
-                Code.ARCHIVING_FAILING,
-                f"{place} does not take the log of the database since {_words(each['since'])}: {each['why']}",
-            )
-        elif each["backup"] and now - each["backup"] > OLD_S:
-            yield Code.BACKUP_OVERDUE, f"the newest backup on {place} is of {_words(each['backup'])}"
-    for place, why in note.get("backup", {}).get("wrong", {}).items():
-        yield Code.BACKUP_FAILED, f"no backup could be made on {place}: {why}"
-    for place, each in note.get("proofs", {}).items():
         if each["why"]:
-            yield (
-                Code.RESTORE_TEST_FAILED,
-                f"the backup on {place} could not be restored at {_words(each['at'])}: {each['why']}",
-            )
-
-
-def _words(seconds: float) -> str:
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
+            where = f"the repository on {place}"
+            yield from status.not_archived("the binlog", where, each.get("since", 0), now, each["why"])
+        yield from status.overdue(f"on {place}", each["backup"], now)
+    for place, why in note.get("backup", {}).get("wrong", {}).items():
+        yield from status.failed(f"on {place}", why)
 
 
 def _seeded(note: Mapping[str, Any], why: str) -> Reading:

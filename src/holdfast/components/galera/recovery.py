@@ -1,4 +1,4 @@
-"""The whole database goes back to an earlier moment: which one, and how its members do that together."""
+"""Point-in-time recovery of the whole database: finding the recovery target, and the tasks of its members."""
 
 import json
 from collections.abc import Mapping
@@ -7,27 +7,28 @@ from typing import Any
 
 from holdfast.components.galera.names import tool
 from holdfast.components.galera.spec import is_arbitrator
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError, Search
 from holdfast.model.task import Late, Task
 
-# `service/restore.py` gives a member less time to stop (`STOP_S`) than it has itself.
-HOLD_S, FINISH_S, PREPARE_S = 900.0, 1200.0, 7 * 86400.0
+# `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than it has itself.
+HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 # How far a restore is, as the member tells that gets the data.
 PREPARED, HELD, RESTORED, DONE = "prepared", "restores", "restored", "done"
 
 
 def search(_context: Context, wanted: str) -> Search:
-    """Find a moment: an ISO time, or one of the words of `model.restore`."""
+    """Find a recovery target: an ISO time, or one of the words of `model.restore`."""
     return Search(tool("recovery_target", wanted), read_moments)
 
 
 def read_moments(output: Output) -> tuple[Moment, ...]:
     """Read what `service/recovery_target.py` found. Raises NoMomentError."""
     if output.exit_code:
-        raise NoMomentError(output.stderr.strip() or "no moment was found; does holdfast plan show changes?")
+        raise NoMomentError(output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?")
     return tuple(_moment(note) for note in json.loads(output.stdout))
 
 
@@ -98,7 +99,7 @@ def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
         why="the database goes on meanwhile; if this fails, nothing has changed",
         interrupts="",
         late=late,
-        timeout_s=PREPARE_S,
+        timeout_s=DATA_TIMEOUT_S,
     )
 
 
@@ -107,9 +108,9 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
 
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, own = _phase(readings[one.member], note), readings[context.member]
-        # A power cut stops it as well, with log that nobody else has. A host that is gone can hand nothing over.
-        owes_log = last and own.facts.get("handed_over", note["since"]) != note["since"]
-        held = phase == HELD and not (own.role or own.timed_out or owes_log)
+        # A power cut stops it as well, with binlog that nobody else has. A host that is gone can archive nothing.
+        owes_binlog = last and own.facts.get("handed_over", note["since"]) != note["since"]
+        held = phase == HELD and not (own.role or own.timed_out or owes_binlog)
         return [] if held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
@@ -119,7 +120,7 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
         why="nobody may write or read what is about to be replaced",
         interrupts="the database is away until it is restored" if last else "",
         late=late,
-        timeout_s=HOLD_S,
+        timeout_s=HOLD_TIMEOUT_S,
     )
 
 
@@ -131,7 +132,7 @@ def _finish(one: Context, note: Mapping[str, Any], contexts: tuple[Context, ...]
         why="what they had before counts for nothing from then on",
         interrupts="",
         late=_not_there(one, note, [each.member for each in contexts]),
-        timeout_s=FINISH_S,
+        timeout_s=FINISH_TIMEOUT_S,
     )
 
 
@@ -158,5 +159,5 @@ def _undo(one: Context, note: Mapping[str, Any]) -> Task:
         why="the cluster goes on with the data that it had",
         interrupts="",
         late=late,
-        timeout_s=HOLD_S,
+        timeout_s=HOLD_TIMEOUT_S,
     )

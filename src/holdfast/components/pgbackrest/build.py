@@ -6,9 +6,11 @@ from collections.abc import Iterable
 from holdfast.components.pgbackrest.spec import logged_hosts, served
 from holdfast.components.pgbackrest.storage import settings
 from holdfast.model.backup import KEY_IS_KEPT, STATE
+from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, value
 from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, KEPT
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
@@ -26,30 +28,38 @@ TLS = f"{FOLDER}/tls"
 DATABASES, OWN = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
-MODULES = ("__init__", "__main__", "backups", "engine", "listing", "log", "restoring", "copies", "state")
+MODULES = (
+    "__init__",
+    "__main__",
+    "backups",
+    "cluster_state",
+    "engine",
+    "listing",
+    "restore_test",
+    "restored_copy",
+    "restoring",
+    "wal",
+)
 # By database, what copies it beside production.
 COPIED = f"{FOLDER}/copies.json"
 PROOF_UNIT, PROOF_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
-DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
-# After the daily backup has begun.
-PROVEN_LATER_H = 2
 KEY = "backup/key"
-# Of each repository, which log it has got and which it has missed.
+# Of each repository, which WAL it has got and which it has missed.
 SPOOL = "/var/spool/pgbackrest"
-# A file for each repository that has missed log of a database, with the time since when.
+# A file for each repository that has missed WAL of a database, with the time since when.
 MISSED = f"{SPOOL}/missed"
 # What the last upkeep found.
 NOTE = f"{SPOOL}/note.json"
 # What came of copying the cluster's state into each repository.
 SENT = f"{SPOOL}/state.json"
-# So full may the disk of a leader become by log that no repository takes.
+# So full may the disk of a leader become by WAL that no repository takes.
 FULL_PERCENT = 85
-# What came of restoring backups here.
+# The last restore tests on this host.
 PROOFS = f"{SPOOL}/proofs.json"
 
 
 def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
-    """A member takes the log of the databases on its host, and talks to the other members over TLS."""
+    """A member archives the WAL of the databases on its host, and talks to the other members over TLS."""
     offer = Offer(ArchiveTerms(push=f"{PUSH} %p", fetch=f"{FETCH} %f %p", restore=PROGRAM), PORT)
     return Declaration(
         offers=(offer,) if host.name in logged_hosts(spec) else (),
@@ -78,7 +88,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("pgbackrest-tool", f"{PACKAGE} "),
         *package(__package__, PACKAGE, MODULES),
         *_units(context, user),
-        *_proofs(context, databases, user),
+        *_restore_tests(context, databases, user),
     )
 
 
@@ -147,7 +157,7 @@ def here(context: Context) -> tuple[Binding[WalTerms], ...]:
 
 
 def let_in(context: Context) -> dict[str, str]:
-    """Return by host whose backups and log it may have from a member: a database host its own, who keeps them all."""
+    """Return by host whose backups and WAL it may have from a member: a database host its own, who keeps them all."""
     databases = context.bound(WalTerms)
 
     def concern(host: str) -> set[str]:
@@ -167,7 +177,7 @@ def _settings(
     databases: tuple[Binding[WalTerms], ...],
     spool: str = "",
 ) -> File:
-    """Return the settings of a host in one of its capacities; ``spool``: where it notes which log is away."""
+    """Return the settings of a host in one of its capacities; ``spool``: where it notes which WAL is archived."""
     # The engine numbers the servers of a database, and takes the first for its own.
     servers = {
         name: sorted(
@@ -186,7 +196,7 @@ def _settings(
         repositories=kept,
         own=OWN,
         servers=servers,
-        days=backup_options(context.layer).keep.removesuffix("d"),
+        days=retention_days(backup_options(context.layer).keep),
         key=value(KEY),
         elsewhere={
             each.number: settings(each.elsewhere, context.spec.name, each.secrets, _copied(each))
@@ -198,7 +208,7 @@ def _settings(
     return File(path, text, group=user, mode=0o640, unit=SERVER, effect=Effect.RELOAD, sensitive=True)
 
 
-def _proofs(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
+def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], user: str) -> Iterable[Part]:
     """Return what restores a backup beside the databases of this host, once a week, on a night of its own."""
     local = here(context)
     if not local:
@@ -216,10 +226,9 @@ def _proofs(context: Context, databases: tuple[Binding[WalTerms], ...], user: st
     yield File(COPIED, json.dumps(known, indent=1, sort_keys=True) + "\n")
     service = render(__package__, "proof.service.j2", user=user, program=PROGRAM, gate=_gate(context))
     yield File(f"/etc/systemd/system/{PROOF_UNIT}", service)
-    hour, _, minute = options.schedule.partition(":")
-    day = DAYS[every.index(context.host.name) * len(DAYS) // len(every) % len(DAYS)]
-    when = f"{(int(hour) + PROVEN_LATER_H) % 24:02d}:{minute}"
-    timer = render(__package__, "proof.timer.j2", day=day, time=when)
+    timer = render(
+        __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, every, context.host.name)
+    )
     yield File(f"/etc/systemd/system/{PROOF_TIMER}", timer, unit=PROOF_TIMER, effect=Effect.RESTART)
     yield Unit(PROOF_TIMER)
 
@@ -260,5 +269,5 @@ def data(context: Context) -> tuple[str, ...]:
 
 
 def _gate(context: Context) -> str:
-    """Return the file without which no backup is made or tried: only the site in charge has an archive of the log."""
+    """Return the file without which no backup is made or tried: only the site in charge has an WAL archive."""
     return IN_CHARGE if context.spec.sites else ""

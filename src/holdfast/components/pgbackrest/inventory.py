@@ -2,11 +2,10 @@
 
 import json
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.components.pgbackrest.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory
+from holdfast.model.backup import Backup, Backups, Inventory, time_of
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 from holdfast.model.storage import repositories
@@ -30,20 +29,18 @@ def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, 
 
 def _backups(answer: dict[str, Any], place: str) -> Backups:
     made = tuple(_backup(each) for each in answer["backups"])
-    proven = _time(answer["proven"]) if answer.get("proven") else None
+    proven = time_of(answer["proven"]) if answer.get("proven") else None
     if not made:
         return Backups(answer["stanza"], place, proven=proven, problem=answer["error"])
     # What came after a gap that no backup has closed yet cannot be reached; the backup before it always can.
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
-    gaps = tuple((_time(begin), _time(end)) for begin, end in answer["gaps"] if end)
-    return Backups(answer["stanza"], place, made, max(_time(newest), made[0].ended), gaps, proven, answer["error"])
+    gaps = tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"] if end)
+    return Backups(answer["stanza"], place, made, max(time_of(newest), made[0].ended), gaps, proven, answer["error"])
 
 
 def _backup(answer: dict[str, Any]) -> Backup:
     begun, ended = answer["timestamp"]["start"], answer["timestamp"]["stop"]
     stored = answer["info"]["repository"]["delta"]
-    return Backup(answer["label"], KINDS[answer["type"]], _time(begun), _time(ended), answer["info"]["size"], stored)
-
-
-def _time(seconds: float) -> datetime:
-    return datetime.fromtimestamp(seconds, UTC)
+    return Backup(
+        answer["label"], KINDS[answer["type"]], time_of(begun), time_of(ended), answer["info"]["size"], stored
+    )

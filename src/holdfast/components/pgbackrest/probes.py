@@ -1,4 +1,4 @@
-"""Whether the log is handed over, and whether backups are made."""
+"""Whether the WAL is archived, and whether backups are made."""
 
 from functools import partial
 
@@ -14,7 +14,7 @@ from holdfast.model.templates import render
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
-    """Ask the leader's host for log that waits, and the host of a repository for its backups."""
+    """Ask the leader's host for WAL that waits, and the host of a repository for its backups."""
     if not context.bound(WalTerms):
         return ()
     own = served(context.spec, context.layer, context.host.name)

@@ -1,19 +1,12 @@
 """What the answers of its probes mean."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
-from datetime import UTC, datetime
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State, state_fault
-from holdfast.model.warnings import Code
-
-# A repository that was away for a moment gets what it missed within half a minute.
-WAITS_S = 120
-# A daily backup that is so old was missed.
-OLD_S = 30 * 3600
-# Looked after once a minute, unless a backup is being made.
-SILENT_S = 600
+from holdfast.model import backup_status as status
+from holdfast.model.probes import Output, Reading, State
+from holdfast.model.warnings import Code, Warned
 
 
 def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
@@ -28,20 +21,20 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     now = int(found["clock now"])
     note: Mapping[str, Any] = json.loads(found.get("upkeep note", "{}"))
     notes: Mapping[str, Any] = json.loads(found.get("proofs notes", "{}"))
-    proofs = [(name, each) for name, every in notes.items() for each in every.values()]
+    tests = [(f"of {name}", each) for name, every in notes.items() for each in every.values()]
     sent: Mapping[str, Any] = json.loads(found.get("upkeep sent", "{}"))
-    wrong = (
-        *filter(None, (state_fault(place, sent.get(number, {})) for number, place in places.items())),
-        *_log(found, now),
+    faults = (
+        *_archiving(found, now),
         *(_backups(note, found["upkeep state"], now) if "upkeep state" in found else ()),
-        *_failed_proofs(proofs),
+        *status.failed_restore_tests(tests),
     )
+    uploads = (status.state_fault(place, sent.get(number, {})) for number, place in places.items())
+    wrong = (*filter(None, uploads), *(text for _, text in faults))
     newest = [each["newest"] for each in note.get("kept", {}).values()]
     facts = {"newest_backup": str(int(min(newest)))} if newest else {}
     done = ((name.partition(" "), since) for name, since in found.items())
     facts |= {f"{key} of {database}": since for (database, _, key), since in done if key in ("copy", "given")}
-    if proofs:
-        facts["proven"] = str(max(each.get("proven", 0) for _, each in proofs))
+    facts |= status.proven(tests)
     first = not wrong and "upkeep state" in found and not (newest and all(newest))
     return Reading(
         State.DEGRADED if wrong else State.OK,
@@ -52,36 +45,25 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     )
 
 
-def _log(found: Mapping[str, str], now: int) -> Iterator[str]:
+def _archiving(found: Mapping[str, str], now: int) -> Iterator[Warned]:
     for name, since in found.items():
         database, _, key = name.partition(" ")
-        if key == "waits" and now - float(since) > WAITS_S:
-            yield f"no repository takes the log of {database} since {_moment(float(since))}"
-        elif key.startswith("misses-") and now - float(since) > WAITS_S:
-            place = key.removeprefix("misses-")
-            yield f"the repository at {place} misses the log of {database} since {_moment(float(since))}"
+        if key == "waits" or key.startswith("misses-"):
+            where = "any repository" if key == "waits" else f"the repository on {key.removeprefix('misses-')}"
+            yield from status.not_archived(f"WAL of {database}", where, float(since), now)
 
 
-def _backups(note: Mapping[str, Any], state: str, now: int) -> Iterator[str]:
+def _backups(note: Mapping[str, Any], state: str, now: int) -> Iterator[Warned]:
+    # The record is written at the end of a run, and a backup may take hours.
     busy = state in ("activating", "active")
-    if note and now - note["at"] > SILENT_S and not busy:
-        yield f"nobody has looked after the backups since {_moment(note['at'])}"
+    if not busy:
+        yield from status.stalled(note.get("at", 0), now)
     for name, each in note.get("kept", {}).items():
-        database = name.partition(" ")[0]
+        subject = f"of {name.partition(' ')[0]}"
         if each["why"]:
-            yield f"no backup of {database} can be made: {each['why']}"
+            yield from status.failed(subject, each["why"], each["newest"])
         elif each.get("damaged"):
-            what = f"backup {each['damaged']} of {database} is damaged"
-            yield f"{what}, and a new full one was made; remove it by expire --set"
-        elif each["newest"] and now - each["newest"] > OLD_S and not busy:
-            yield f"the newest backup of {database} is of {_moment(each['newest'])}"
-
-
-def _failed_proofs(proofs: Iterable[tuple[str, Mapping[str, Any]]]) -> Iterator[str]:
-    for database, each in proofs:
-        if each["why"]:
-            yield f"a backup of {database} could not be restored at {_moment(each['at'])}: {each['why']}"
-
-
-def _moment(seconds: float) -> str:
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
+            what = f"backup {each['damaged']} {subject} is damaged"
+            yield Code.RESTORE_TEST_FAILED, f"{what}, and a new full one was made; remove it by expire --set"
+        elif not busy:
+            yield from status.overdue(subject, each["newest"], now)

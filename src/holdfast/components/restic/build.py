@@ -7,9 +7,11 @@ from holdfast.components.restic.spec import has_database, looked_after, owners, 
 from holdfast.components.restic.state import SEALED
 from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.programs import LIBRARY, launcher, package
+from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import Repository, Sftp, backup_options, repositories
 from holdfast.model.templates import render
@@ -20,7 +22,19 @@ PORT, INNER_PORT = 8433, 8434
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
-MODULES = ("__init__", "__main__", "backups", "mending", "notes", "places", "restoring", "state", "streams")
+MODULES = (
+    "__init__",
+    "__main__",
+    "backups",
+    "cluster_state",
+    "progress",
+    "repair",
+    "repository",
+    "restoring",
+    "retention",
+    "settings",
+    "streams",
+)
 KEY = "backup/files"
 KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
@@ -29,8 +43,6 @@ SOCKET, SERVER, DOOR = "restic-door.socket", "restic-server.service", "restic-do
 REPOSITORY, REPOSITORY_SOCKET = "restic-repository.service", "/run/restic-repository/socket"
 TIMER, UPKEEP, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
-# All that the files of an application can be: a day for each terabyte.
-RESTORE_S = 7 * 86400.0
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
@@ -81,7 +93,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _first_files(name: str) -> Step:
     """Return what brings the files of an application back to a new server; one that was cut off is due again."""
     are_here = ("grep", "-qsx", "here", f"{KNOWN}/{name}")
-    return Step(f"files of {name}", (PROGRAM, "first", name), are_here, timeout_s=RESTORE_S)
+    return Step(f"files of {name}", (PROGRAM, "first", name), are_here, timeout_s=DATA_TIMEOUT_S)
 
 
 def _certificates(host: str, keeps: bool) -> Iterable[Part]:
@@ -108,7 +120,7 @@ def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     kept = looked_after(context)
     text = {
         "host": host,
-        "days": int(backup_options(context.layer).keep.removesuffix("d")),
+        "days": retention_days(backup_options(context.layer).keep),
         "places": [
             {"place": each.place, "kept": each in kept, "here": each.host == host}
             | _way(context.spec, each, host, kept=each in kept)

@@ -1,23 +1,22 @@
-"""What the places have of files."""
+"""What the repositories have of files."""
 
 import json
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.components.restic.build import PROGRAM
-from holdfast.model.backup import Backup, Backups, Inventory
+from holdfast.model.backup import Backup, Backups, Inventory, full_backup, time_of
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
 
 
 def inventory(_context: Context, _thorough: bool) -> Inventory:
-    """Ask a member for all places that it reaches."""
+    """Ask a member for all repositories that it reaches."""
     return Inventory((PROGRAM, "list"), read_inventory)
 
 
 def read_inventory(output: Output) -> tuple[Backups, ...]:
-    """Read what each place has of the files of each application on each host."""
+    """Read what each repository has of the files of each application on each host."""
     if output.exit_code:
         return ()
     places = [(place, _backups(place)) for place in json.loads(output.stdout)]
@@ -32,18 +31,10 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
 
 
 def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
-    proven = _time(place["proven"]) if place["proven"] else None
+    proven = time_of(place["proven"]) if place["proven"] else None
     found: dict[str, list[Backup]] = {}
     for each in place["backups"]:
-        made = Backup(
-            each["id"],
-            "full",
-            _time(each["begun"]),
-            _time(each["ended"]),
-            each["data_bytes"],
-            each["stored_bytes"],
-        )
-        found.setdefault(f"files of {each['application']} on {each['host']}", []).append(made)
+        found.setdefault(f"files of {each['application']} on {each['host']}", []).append(full_backup(each))
     # The first one alone covers the moment at which it ended, no more.
     return tuple(
         Backups(
@@ -56,7 +47,3 @@ def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
         )
         for name, made in found.items()
     )
-
-
-def _time(seconds: float) -> datetime:
-    return datetime.fromtimestamp(seconds, UTC)

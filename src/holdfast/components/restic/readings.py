@@ -2,16 +2,12 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.model.probes import Output, Reading, State, state_fault
+from holdfast.model import backup_status as status
+from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned, by_code
 
-# Made once an hour; a large one takes its time.
-OLD_S = 4 * 3600
-# The cluster's state is sent within half a minute of a change, with all new releases.
-STATE_LATE_S = 600
 DAMAGED = "/var/lib/restic/damaged"
 
 
@@ -23,7 +19,7 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
     now, note, checks = answer["now"], answer["note"], answer["checks"]
     lacking = _without_state(answer, storages)
     wrong = (
-        *(_late(note, now) if saves else ()),
+        *(text for _, text in (_backups(note, now) if saves else ())),
         *(each["why"] for each in checks.values() if each["why"]),
         *filter(None, lacking),
     )
@@ -43,17 +39,14 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
 def _without_state(answer: Mapping[str, Any], storages: Sequence[str]) -> list[str]:
     """Return the fault of each storage that lacks the newest state: "" while it may be on its way."""
     changed, sent = answer.get("changed", 0), answer.get("sent", {})
-    late = f"it was not sent since it changed at {_words(changed)}" if answer["now"] - changed > STATE_LATE_S else ""
-    notes = {place: sent.get(place, {}) for place in storages}
+    is_late = answer["now"] - changed > status.STATE_LAG_S
+    late = f"it was not sent since it changed at {status.minute(changed)}" if is_late else ""
+    uploads = {place: sent.get(place, {}) for place in storages}
     return [
-        state_fault(place, {"why": late} | each)
-        for place, each in notes.items()
-        if "why" in each or each.get("version", 0) < changed
+        status.state_fault(place, each | {"why": each.get("why") or late})
+        for place, each in uploads.items()
+        if each.get("why") or each.get("version", 0) < changed
     ]
-
-
-def _words(seconds: float) -> str:
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
@@ -70,10 +63,7 @@ def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
         )
 
 
-def _late(note: Mapping[str, Any], now: int) -> Iterator[str]:
+def _backups(note: Mapping[str, Any], now: int) -> Iterator[Warned]:
     for place, why in note.get("wrong", {}).items():
-        last = note["newest"].get(place)
-        since = f"since {_words(last)}" if last else "yet"
-        yield f"no files were saved in {place} {since}: {why}"
-    if note and now - note["at"] > OLD_S:
-        yield f"nobody has saved files since {_words(note['at'])}"
+        yield from status.failed(f"of files to {place}", why, note["newest"].get(place, 0))
+    yield from status.stalled(note.get("at", 0), now, status.FILES_STALLED_AFTER_S)

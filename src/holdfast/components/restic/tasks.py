@@ -1,12 +1,13 @@
-"""Files saved and brought back: the tasks of operators."""
+"""An operator's tasks: a backup of files, and a restore."""
 
 from datetime import datetime
 
-from holdfast.components.restic.build import PROGRAM, RESTORE_S
+from holdfast.components.restic.build import PROGRAM
 from holdfast.components.restic.spec import owners
+from holdfast.model.backup_tasks import backup_task, data_task
 from holdfast.model.component import Context
 from holdfast.model.storage import repositories
-from holdfast.model.task import Task, until_done
+from holdfast.model.task import Task
 
 
 def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
@@ -19,16 +20,8 @@ def _back_up(context: Context, asked: datetime) -> Task | None:
     if not names:
         return None
     places = " and ".join(each.place for each in repositories(context.spec, context.layer))
-    return Task(
-        context.member,
-        (PROGRAM, "run"),
-        what=f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}",
-        why="only what is new travels",
-        interrupts="",
-        late=until_done(context.member, "newest_backup", asked),
-        timeout_s=RESTORE_S,
-        aside=True,
-    )
+    what = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
+    return backup_task(context.member, (PROGRAM, "run"), what, "only what is new travels", asked)
 
 
 def bring_back(context: Context, layer: str, wanted: str, missing: bool, asked: datetime) -> Task | None:
@@ -36,12 +29,7 @@ def bring_back(context: Context, layer: str, wanted: str, missing: bool, asked: 
     if layer not in owners(context.spec, context.host.name):
         return None
     which = "files that are missing come" if missing else "all files go"
-    return Task(
-        context.member,
-        (PROGRAM, "restore", layer, wanted, *(("--missing",) if missing else ())),
-        what=f"{which} back to those that {layer} had on {context.host.name}",
-        why="what is there now is saved first: --undo returns to it",
-        interrupts="",
-        late=until_done(context.member, f"restored of {layer}", asked),
-        timeout_s=RESTORE_S,
-    )
+    argv = (PROGRAM, "restore", layer, wanted, *(("--missing",) if missing else ()))
+    what = f"{which} back to those that {layer} had on {context.host.name}"
+    why = "what is there now is saved first: --undo returns to it"
+    return data_task(context.member, argv, what, why, f"restored of {layer}", asked, aside=False)

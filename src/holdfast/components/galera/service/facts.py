@@ -1,14 +1,12 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What the programs know of their member: the facts that the design wrote, and the files that they share."""
 
-import json
 import os
 import pwd
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
-from holdfast.host import files, records
+from holdfast.host import records
 
 from .state import Restore
 
@@ -127,13 +125,3 @@ def last_restore() -> Restore:
 def ended_here(facts: Facts) -> frozenset[str]:
     """Return the histories that a restore has ended, as far as this host knows."""
     return records.read_or(Ended, facts.ended, Ended()).ended | records.read_or(Ended, ENDED, Ended()).ended
-
-
-def read_json(path: str) -> dict[str, Any]:
-    """Return the object that a file holds; an empty one when it is not there or not whole."""
-    return records.read_or(dict[str, Any], Path(path), {})
-
-
-def write_json(path: str, data: dict[str, Any]) -> None:
-    """Replace a file as a whole."""
-    files.replace(Path(path), json.dumps(data))

@@ -12,15 +12,15 @@ from datetime import UTC, datetime
 
 from holdfast.host.errors import Failed
 
+from .catalog import history_at
 from .facts import Facts, facts_for_root
-from .kept import NoBackupError, history_at
 from .peers import states
 from .state import DONE, PREPARED, SEED, RecoveryTarget, Restore, sparse
-from .store import ask, everything
+from .store import ask, read_catalog
 
 
 def choices(facts: Facts, wanted: str) -> list[Restore]:
-    """Return the restores that can run now, given those that were begun. Raises Failed, NoBackupError."""
+    """Return the restores that can run now, given those that were begun. Raises Failed."""
     found = states(facts, facts.members).values()
     begun = [each.restore for each in found if each.restore]
     last = max(begun, key=lambda each: float(each.since), default=Restore())
@@ -38,13 +38,13 @@ def choices(facts: Facts, wanted: str) -> list[Restore]:
         return [planned(facts, wanted, last, history)]
     try:
         return [last, planned(facts, wanted, last, history)]
-    except (Failed, NoBackupError):
+    except Failed:
         # What was begun can go on without a new one.
         return [last]
 
 
 def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
-    """Return a new restore; ``history``: the one that it ends. Raises Failed, NoBackupError."""
+    """Return a new restore; ``history``: the one that it ends. Raises Failed."""
     new = Restore(wanted, since=str(time.time()), left=history)
     if wanted == "latest":
         return replace(new, goal=RecoveryTarget(history))
@@ -60,7 +60,7 @@ def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
             new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
     at = datetime.fromisoformat(wanted).astimezone(UTC).timestamp()
-    return replace(new, at=at, goal=RecoveryTarget(history_at(everything(facts)[0], at), at))
+    return replace(new, at=at, goal=RecoveryTarget(history_at(read_catalog(facts)[0], at), at))
 
 
 if __name__ == "__main__":
@@ -69,5 +69,5 @@ if __name__ == "__main__":
         sys.exit("this database has no backups: add backup: {} under layers, and apply")
     try:
         print(json.dumps([sparse(each) for each in choices(facts, sys.argv[2])]))
-    except (Failed, NoBackupError) as error:
+    except Failed as error:
         sys.exit(str(error))

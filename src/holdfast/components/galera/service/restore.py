@@ -18,8 +18,8 @@ from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 
-from .archive import hand_over
-from .copies import remove, restore, stop
+from .archive import archive_binlogs
+from .catalog import Entry, base_of
 from .decision import RESTORES, RUNS
 from .facts import (
     ARCHIVED,
@@ -34,10 +34,10 @@ from .facts import (
     facts_for_root,
     last_restore,
 )
-from .kept import Kept, NoBackupError
 from .peers import state_of, states
+from .restored_copy import copy_in, recover, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
-from .store import FACTS, TOOL, as_server, everything
+from .store import FACTS, TOOL, as_server, read_catalog
 
 UNIT = "mariadb.service"
 # Where the restored data are until they are in place, and then those that were there before.
@@ -72,23 +72,23 @@ def start_server() -> None:
 
 
 def prepare(facts: Facts, job: Restore) -> None:
-    """Restore the backup beside the database. Raises Failed, NoBackupError: nothing has changed then."""
+    """Restore the backup beside the database. Raises Failed: nothing has changed then."""
     if state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
-        hand_over(facts, job.left, anew=True)
-    number = get_data(facts, job.goal, everything(facts)[0])
+        archive_binlogs(facts, job.left, anew=True)
+    number = get_data(facts, job.goal, read_catalog(facts)[0])
     mark(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
 
 
-def get_data(facts: Facts, target: RecoveryTarget, kept: tuple[Kept, ...]) -> int:
+def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...]) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
     if last_restore().phase not in (RESTORES, RESTORED):
         # A power cut at the end of the last restore has left them. They would be taken for the present data.
         as_server("rm", "-rf", "--", str(FORMER))
-    remove(COPY)
-    number = restore(facts, COPY, target, kept)
-    stop(COPY)
+    with copy_in(COPY).restoring(base_of(catalog, target).data_bytes):
+        number = recover(facts, COPY, target, catalog)
+        stop(COPY)
     as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
     return number
 
@@ -108,8 +108,8 @@ def hold(facts: Facts, job: Restore) -> None:
     # Who was in the cluster last does not matter any more.
     as_server("rm", "-f", str(LAST_VIEW))
     if job.former == facts.own:
-        found = hand_over(facts, job.left, anew=True)
-        lacking = [f"{place} ({each['why']})" for place, each in found.items() if each["why"]]
+        found = archive_binlogs(facts, job.left, anew=True)
+        lacking = [f"{repository} ({each.why})" for repository, each in found.items() if each.why]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
         records.write(ARCHIVED, {"since": job.since})
     start_server()
@@ -187,7 +187,7 @@ def roll_back(facts: Facts, job: Restore) -> str:
         files.remove(RESTORE)
     if stopped:
         start_server()
-    remove(COPY)
+    copy_in(COPY).remove()
     return "the cluster goes on with the data that it had"
 
 
@@ -195,5 +195,5 @@ if __name__ == "__main__":
     try:
         act = {"prepare": prepare, "hold": hold, "finish": finish, "undo": undo}[sys.argv[2]]
         act(facts_for_root(sys.argv[1]), records.parse(Restore, sys.argv[3]))
-    except (Failed, NoBackupError, OSError) as error:
+    except (Failed, OSError) as error:
         sys.exit(str(error))

@@ -14,21 +14,21 @@ from pathlib import Path
 
 from holdfast.host import files, records
 from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import utc
 
-from .copies import moment
+from .catalog import last_backup, restorable_until
 from .decision import READY, RESTORES
 from .facts import EMPTY, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root, last_restore
-from .kept import NoBackupError, covered, last_backup
 from .peers import state_of
 from .restore import FORMER, get_data, mark, put_in_place, start_server
 from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
-from .store import as_server, everything
+from .store import as_server, read_catalog
 
 PAUSE_S = 1.0
 
 
 def main(facts: Facts, standby: str = "") -> None:
-    """Take the member one step further. Raises Failed, NoBackupError."""
+    """Take the member one step further. Raises Failed."""
     begun = last_restore()
     if (begun.wanted, begun.phase) == (SEED, RESTORES):
         start_with(facts, begun)
@@ -53,18 +53,18 @@ def allow_empty() -> None:
 
 
 def seed(facts: Facts) -> None:
-    """Have the member start with what the backups have, or empty if there are none. Raises Failed, NoBackupError."""
-    kept, silent = everything(facts)
-    base = last_backup(kept, silent)
+    """Have the member start with what the backups have, or empty if there are none. Raises Failed."""
+    catalog, silent = read_catalog(facts)
+    base = last_backup(catalog, silent)
     if base is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
         return
-    records.write(SEED_NOTE, sparse(Seeding(restores=f"the backup of {moment(base.begun)} from {base.place}")))
-    get_data(facts, RecoveryTarget(base.history), kept)
+    records.write(SEED_NOTE, sparse(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}")))
+    get_data(facts, RecoveryTarget(base.history), catalog)
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
-    until = f"it has all that was written until {moment(covered(kept, base))}"
+    until = f"it has all that was written until {utc(restorable_until(catalog, base))}"
     unheard = "".join(f"; {place} did not answer, and may have newer data" for place in silent)
     files.replace(SEEDED, f"the database comes from its backups: {until}{unheard}\n")
     job = Restore(SEED, since=str(time.time()), left=base.history, goal=RecoveryTarget(base.history))
@@ -83,6 +83,6 @@ def start_with(facts: Facts, job: Restore) -> None:
 if __name__ == "__main__":
     try:
         main(facts_for_root(sys.argv[1]), *sys.argv[2:])
-    except (Failed, NoBackupError, OSError) as error:
+    except (Failed, OSError) as error:
         records.write(SEED_NOTE, sparse(Seeding(failed=str(error))))
         sys.exit(str(error))

@@ -3,30 +3,33 @@
 pgbackrest-tool restore DATA_DIRECTORY latest|immediate [--repo N] [--timeline N] [--database NAME]
 pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timeline N] [--database NAME]
 pgbackrest-tool has-backup DATA_DIRECTORY    yes or no; fails while nobody can know
-pgbackrest-tool prove             restore a backup beside each database that this host does not lead, and read it
-pgbackrest-tool prove-now         the same, with the limits of the weekly unit; says what came of it
+pgbackrest-tool prove             a restore test of each database that this host does not lead
+pgbackrest-tool prove-now         the same, within the limits of the weekly unit; prints the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   a copy for people to look into
-pgbackrest-tool close DATABASE    remove that one
-pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a part of that moment comes
-                                  back into the running database; the words are those of its own program
+pgbackrest-tool close DATABASE    remove that copy
+pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
+                                  running database; the words are those of its own program
 pgbackrest-tool run               a full backup into the repository of this host, now
 pgbackrest-tool upkeep HH:MM      the backup that is due there, if one is; HH:MM (UTC) is when the daily one begins
-pgbackrest-tool refill            hand over again what repositories have missed of the log, until they have it
-pgbackrest-tool list [--try]      what all repositories have that this host reaches, as JSON; --try: a leader hands
-                                  over a segment of its log at once, and sees it arrive in each
+pgbackrest-tool refill            archive again the WAL that repositories have missed, until they have it
+pgbackrest-tool list [--try]      the contents of all repositories that this host reaches, as JSON; --try: a leader
+                                  archives a WAL segment at once, and checks that it arrives in each
 """
 
 import argparse
-import json
 import os
 import sys
 
-from .backups import run, upkeep
-from .copies import close_copy, give_back, open_copy, prove, prove_now
-from .engine import FOLDER, Failed
-from .listing import known
-from .log import refill
+from holdfast.host import records, restore_tests
+from holdfast.host.errors import Failed
+
+from .backups import back_up_now, upkeep
+from .engine import FOLDER
+from .listing import list_repositories
+from .restore_test import UNIT, results, run_restore_tests
+from .restored_copy import close_copy, open_copy, partial_restore
 from .restoring import is_backed_up, restore
+from .wal import refill
 
 # They start and stop units.
 AS_ROOT = ("prove-now", "open", "close", "give")
@@ -52,12 +55,12 @@ def main() -> None:
     verbs.add_parser("has-backup").add_argument("data")
     verbs.add_parser("prove")
     verbs.add_parser("prove-now")
-    opening, giving = verbs.add_parser("open"), verbs.add_parser("give")
-    for verb in (opening, giving):
+    opening, partial = verbs.add_parser("open"), verbs.add_parser("give")
+    for verb in (opening, partial):
         verb.add_argument("database")
         verb.add_argument("wanted", nargs="+")
         verb.add_argument("--timeline")
-    giving.add_argument("--part", nargs="+", required=True)
+    partial.add_argument("--part", nargs="+", required=True)
     verbs.add_parser("close").add_argument("database")
     given = parser.parse_args()
     if given.verb not in AS_ROOT:
@@ -68,25 +71,25 @@ def main() -> None:
         elif given.verb == "has-backup":
             print("yes" if is_backed_up(given.data) else "no")
         elif given.verb == "prove":
-            sys.exit(not prove())
+            sys.exit(not run_restore_tests())
         elif given.verb == "prove-now":
-            sys.exit(not prove_now())
+            sys.exit(not restore_tests.run_now(UNIT, results))
         elif given.verb in ("open", "give"):
             wanted = (*given.wanted, *(("--timeline", given.timeline) if given.timeline else ()))
             if given.verb == "open":
                 open_copy(given.database, wanted)
             else:
-                give_back(given.database, wanted, tuple(given.part))
+                partial_restore(given.database, wanted, tuple(given.part))
         elif given.verb == "close":
             close_copy(given.database)
         elif given.verb == "refill":
             refill()
         elif given.verb == "run":
-            run()
+            back_up_now()
         elif given.verb == "upkeep":
             upkeep(given.schedule, given.term)
         else:
-            print(json.dumps(known(given.thorough)))
+            print(records.text(list_repositories(given.thorough)))
     except Failed as error:
         sys.exit(str(error))
 

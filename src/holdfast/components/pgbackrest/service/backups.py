@@ -1,47 +1,41 @@
-"""Backups: which are due, and how they are made."""
+"""Backups into the repositories that this host serves: which kind is due, making it, and verifying it."""
 
-import fcntl
-import json
 import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from holdfast.host import files
+from holdfast.host import locks, records
+from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S, is_backup_due, is_due, retry_at
 
+from .cluster_state import upload_state
 from .engine import (
     OWN,
     SPOOL,
-    Data,
-    Failed,
-    answering,
+    STANZA_TIMEOUT_S,
+    Info,
+    current_backups,
     info,
-    of_present,
+    newest_end,
     pgbackrest,
+    reachable_settings,
     repositories,
     settings,
     stanzas,
-    written,
 )
-from .log import gaps, segments
-from .state import keep_state
+from .wal import gaps, segments
 
-# One backup at a time; and what the last look found, for the probe.
-LOCK, NOTE = SPOOL / "upkeep.lock", SPOOL / "note.json"
-WEEK_S = 7 * 86400.0
-# The full backup of a week may begin a little earlier in the day than the one before.
-SLACK_S = 3600.0
-# What failed is tried again after so many times as long as it took to fail.
-PATIENCE = 10
-# What a repository has missed is handed over within a minute after it is back.
-LATE_S = 600.0
+# One backup at a time; and the `Upkeep` that the probe reads.
+LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
+# WAL that is still missing after this time is lost: a repository that is back gets what it missed within a minute.
+WAL_LOST_AFTER_S = 600.0
 INVALID = re.compile(r"backup: (\S+), status: invalid")
-# A database that is down, or only just being made, is no fault of the backups, and told of by others. Log that
-# arrives just now locks its place in the repository for a moment. A new leader's control file names the old timeline
-# until its first checkpoint.
+# A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
+# arrives just now locks the repository for a moment. A new leader's control file names the old timeline until its
+# first checkpoint.
 NOT_OURS = (
     "unable to find primary cluster",
     "archive_mode must be enabled",
@@ -50,172 +44,137 @@ NOT_OURS = (
 )
 
 
-def run() -> None:
-    """Make a full backup of every database in every repository that answers. Waits for one that is under way."""
-    with locked(wait=True):
-        found = noted()
-        for stanza, number in kept():
-            found[f"{stanza} {number}"] = attempted(stanza, number, "full", {})
-        note(found)
-    if wrong := [f"{name}: {each['why']}" for name, each in found.items() if each["why"]]:
-        raise Failed("; ".join(wrong))
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """One database in one repository: when its ``newest`` backup ended; ``why`` the last one failed.
+
+    ``again``: when that may be retried. ``looked``: when the WAL was last searched for gaps. ``verified``: when all
+    files were last read; ``damaged``: the label of a backup that failed then.
+    """
+
+    why: str = ""
+    newest: float = 0
+    again: float = 0
+    looked: float = 0
+    verified: float = 0
+    damaged: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Upkeep:
+    """What the last run found, and when. The keys are "STANZA NUMBER"."""
+
+    at: float = 0
+    kept: dict[str, Progress] = field(default_factory=dict)
+
+
+def back_up_now() -> None:
+    """Make a full backup of every database in every repository, after one that is under way. Raises Failed."""
+    with locks.locked(LOCK, DATA_TIMEOUT_S):
+        found = {name: try_backup(*each, "full", Progress()) for name, each in served().items()}
+        records.write(UPKEEP, Upkeep(time.time(), found))
+    if failures := [f"{name}: {each.why}" for name, each in found.items() if each.why]:
+        raise Failed("; ".join(failures))
 
 
 def upkeep(schedule: str, term: str = "") -> None:
-    """Make the backups that are due, and note what there is. ``term``: a file that changes at a switch of sites."""
+    """Make the backups that are due, unless one is under way. ``term``: a file that changes at a switch of sites."""
     switched = Path(term).stat().st_mtime if Path(term).is_file() else 0.0
-    with locked(wait=False) as free:
-        if free:
-            keep_state()
-            before = noted()
-            note(
-                {
-                    f"{stanza} {number}": attended(stanza, number, schedule, before, switched)
-                    for stanza, number in kept()
-                }
-            )
+    with suppress(locks.Busy), locks.locked(LOCK, 0):
+        upload_state()
+        before = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
+        found = {
+            name: back_up_if_due(*each, schedule, before.get(name, Progress()), switched)
+            for name, each in served().items()
+        }
+        records.write(UPKEEP, Upkeep(time.time(), found))
 
 
-def kept() -> list[tuple[str, int]]:
-    """Return every database with every repository that this host makes its backups for."""
-    return [(stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)]
+def served() -> dict[str, tuple[str, int]]:
+    """Return every stanza with every repository that this host makes backups for, by its key in `Upkeep`."""
+    return {f"{stanza} {number}": (stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)}
 
 
-def attended(stanza: str, number: int, schedule: str, before: Data, switched: float = 0.0) -> Data:
-    """Make the backup of a database that is due; return what there is now."""
-    known: Data = before.get(f"{stanza} {number}", {})
-    now = datetime.now(UTC)
-    if now.timestamp() < known.get("again", 0):
+def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, switched: float = 0.0) -> Progress:
+    """Make the backup of a database that is due, if one is."""
+    now = time.time()
+    if now < known.again:
         return known
     try:
-        made = backups(stanza, number)
-        # The log that the other site wrote is not in this archive.
-        kind = "full" if ended(made) < switched else due(made, now, schedule)
-        if known.get("damaged") not in [each["label"] for each in made]:
-            known |= {"damaged": ""}
-        if not kind and now.timestamp() - known.get("looked", 0) > LATE_S:
-            known |= {"looked": now.timestamp()}
-            kind = "full" if is_torn(stanza, number, made[-1]["archive"]["start"], now.timestamp()) else ""
+        made = current_backups(info(OWN, stanza, number))
+        # The WAL that the other site wrote is not in this archive.
+        kind = "full" if newest_end(made) < switched else due_kind(made, now, schedule)
+        if known.damaged not in [each["label"] for each in made]:
+            known = replace(known, damaged="")
+        if not kind and now - known.looked > WAL_LOST_AFTER_S:
+            known = replace(known, looked=now)
+            kind = "full" if has_lost_wal(stanza, number, made[-1]["archive"]["start"], now) else ""
     except Failed as error:
-        return known | {"why": str(error), "newest": known.get("newest", 0)}
+        return replace(known, why=str(error))
     if not kind:
-        return known | {"why": "", "newest": ended(made)}
-    found = attempted(stanza, number, kind, known)
-    if any(words in found["why"] for words in NOT_OURS):
-        return found | {"why": ""}
-    return found if found["why"] else verified(stanza, number, found)
+        return replace(known, why="", newest=newest_end(made))
+    found = try_backup(stanza, number, kind, known)
+    if any(words in found.why for words in NOT_OURS):
+        return replace(found, why="")
+    return found if found.why else verify_if_due(stanza, number, found)
 
 
-def verified(stanza: str, number: int, found: Data) -> Data:
-    """Read all backups once a week, as disks forget; return what there is then."""
+def due_kind(made: list[Info], now: float, schedule: str) -> str:
+    """Return the kind of backup that is due: "full" once a week, "incr" on other days, or "" for none."""
+    if made and not is_backup_due(now, schedule, made[-1]["timestamp"]["start"]):
+        return ""
+    last_full = max((each["timestamp"]["start"] for each in made if each["type"] == "full"), default=0)
+    return "full" if is_due(now, last_full, WEEK_S) else "incr"
+
+
+def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
+    """Tell whether WAL after a segment has been missing for so long that it will not arrive any more."""
+    there = {name: at for name, at in segments(OWN, stanza, number).items() if name >= since}
+    return any(now - there[after] > WAL_LOST_AFTER_S for _, after in gaps(there))
+
+
+def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
+    """Once a week, read every file of a repository on this host's own disk. Reading another one may cost money."""
     now = time.time()
-    if not is_here(number) or now - found.get("verified", 0) < WEEK_S - SLACK_S:
-        return found
+    if f"repo{number}-type" in settings(OWN)["global"] or not is_due(now, known.verified, WEEK_S):
+        return known
     try:
-        found |= {"verified": now, "damaged": damaged(stanza, number)}
-        # What is built on a damaged one is worth nothing.
-        return attempted(stanza, number, "full", found) if found["damaged"] else found
+        # It ends with 0 whatever it finds.
+        said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_TIMEOUT_S)
     except Failed as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
-        return found
+        return known
+    known = replace(known, verified=now, damaged=next(iter(INVALID.findall(said)), ""))
+    # An incremental backup on top of a damaged one is worth nothing.
+    return try_backup(stanza, number, "full", known) if known.damaged else known
 
 
-def is_here(number: int) -> bool:
-    """Tell whether a repository is on this host's own disk: reading all of another one may cost money."""
-    return f"repo{number}-type" not in settings(OWN)["global"]
-
-
-def damaged(stanza: str, number: int) -> str:
-    """Read every file of a repository; return the label of a backup that is not as it was written, "" for none."""
-    # It ends with 0 whatever it finds.
-    said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify")
-    return next(iter(INVALID.findall(said)), "")
-
-
-def attempted(stanza: str, number: int, kind: str, known: Data) -> Data:
-    """Make a backup; return what there is then: when the newest ended, why there is none, and when to try again."""
+def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress:
+    """Make a backup; a failure is returned, not raised."""
     begun = time.time()
     try:
         back_up(stanza, number, kind)
-        return known | {"why": "", "newest": ended(backups(stanza, number))}
+        return replace(known, why="", newest=newest_end(current_backups(info(OWN, stanza, number))))
     except Failed as error:
         print(f"{stanza}: {error}", flush=True)
-        again = time.time() + PATIENCE * (time.time() - begun)
-        return known | {"why": str(error), "newest": known.get("newest", 0), "again": again}
-
-
-def ended(made: list[Data]) -> float:
-    """Return when the newest backup ended, 0 when there is none."""
-    return float(made[-1]["timestamp"]["stop"]) if made else 0.0
-
-
-def due(made: list[Data], now: datetime, schedule: str) -> str:
-    """Return the kind of backup that is due: "full", "incr", or "" for none."""
-    if not made:
-        return "full"
-    hour, minute = map(int, schedule.split(":"))
-    latest = now.replace(hour=hour, minute=minute, second=0, microsecond=0)
-    latest -= timedelta(days=1) if latest > now else timedelta()
-    if made[-1]["timestamp"]["start"] >= latest.timestamp():
-        return ""
-    last_full = max(each["timestamp"]["start"] for each in made if each["type"] == "full")
-    return "full" if now.timestamp() - last_full > WEEK_S - SLACK_S else "incr"
-
-
-def is_torn(stanza: str, number: int, since: str, now: float) -> bool:
-    """Tell whether log is missing that came after a segment, and is so late that it will not come any more."""
-    there = {name: at for name, at in segments(OWN, stanza, number).items() if name >= since}
-    return any(now - there[after] > LATE_S for _, after in gaps(there))
+        return replace(known, why=str(error), again=retry_at(begun, time.time()))
 
 
 def back_up(stanza: str, number: int, kind: str) -> None:
-    """Make one backup. The place of a new database in the repository is made first. Raises Failed."""
-    if not archive_ids(stanza, number):
-        pgbackrest(OWN, stanza, "stanza-create")
+    """Make one backup, and first the stanza if the repository has none. Raises Failed."""
+    if not any(found["archive"] for found in info(OWN, stanza, number)):
+        pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     begun = time.monotonic()
     argv = (f"--repo={number}", f"--type={kind}", "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
-        answering(OWN, stanza).write(file, space_around_delimiters=False)
+        reachable_settings(OWN, stanza).write(file, space_around_delimiters=False)
         file.flush()
         try:
-            pgbackrest(Path(file.name), stanza, *argv)
+            pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
         except Failed as error:
             if "do not match stanza" not in str(error):
                 raise
-            # The database was made anew. The backups of the one before stay for as long as any other.
-            pgbackrest(OWN, stanza, "stanza-upgrade")
-            pgbackrest(Path(file.name), stanza, *argv)
+            # The database was initialised anew. The backups of the old one expire like any others.
+            pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
+            pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
     print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
-
-
-def archive_ids(stanza: str, number: int) -> list[Data]:
-    """Return what the repository has of the database's log; nothing when it does not know the database."""
-    return [each for found in info(OWN, stanza, number) for each in found["archive"]]
-
-
-def backups(stanza: str, number: int) -> list[Data]:
-    """Return the backups of a database as it is now, oldest first."""
-    return [each for found in info(OWN, stanza, number) for each in of_present(found)]
-
-
-@contextmanager
-def locked(wait: bool) -> Iterator[bool]:
-    """Keep others from making backups here meanwhile; yields whether nobody else does."""
-    with LOCK.open("w") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-        except BlockingIOError:
-            yield False
-            return
-        yield True
-
-
-def noted() -> Data:
-    """Return what the last look found."""
-    found: Data = written(NOTE).get("kept", {})
-    return found
-
-
-def note(found: Data) -> None:
-    """Write down what there is, for the probe."""
-    files.replace(NOTE, json.dumps({"at": time.time(), "kept": found}))

@@ -1,39 +1,40 @@
-"""The engine's own program and settings on this host."""
+"""pgBackRest on this host: its settings, and how it is called."""
 
 import configparser
 import json
 import re
 import socket
-import subprocess
 from pathlib import Path
 from typing import Any
 
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.restore_tests import RestoreTest
+
 PGBACKREST = "/usr/bin/pgbackrest"
 FOLDER = Path("/etc/pgbackrest")
-# This host as one with databases, and as one that makes backups.
+# The settings of this host as a database host, and as a repository host.
 DATABASES, OWN = FOLDER / "pgbackrest.conf", FOLDER / "repository.conf"
 SPOOL = Path("/var/spool/pgbackrest")
-# What came of restoring backups here.
-PROOFS = SPOOL / "proofs.json"
-ANSWER_S = 15
-CONNECT_S = 3
+RESTORE_TESTS = SPOOL / "proofs.json"
+# For what only asks a repository, and for a TCP connection.
+QUERY_TIMEOUT_S, CONNECT_TIMEOUT_S = 15, 3
+# For what also asks the database hosts, each of which may be off.
+STANZA_TIMEOUT_S = 1800
 RETRIES = re.compile(r"raised from \S+ protocol: | \[\w+\] on \d+ retries .*")
-Data = dict[str, Any]
-
-
-class Failed(Exception):
-    """Something that did not work; the message says what and why."""
+# A part of the JSON of `pgbackrest info`.
+Info = dict[str, Any]
 
 
 def settings(path: Path) -> configparser.ConfigParser:
-    """Return the settings of this host in one of its capacities; none when it has not got that."""
+    """Return the settings in a file; none if it is missing."""
     found = configparser.ConfigParser(strict=False, interpolation=None, delimiters=("=",))
     found.read(path)
     return found
 
 
 def stanzas(path: Path) -> tuple[str, ...]:
-    """Return what the databases are called."""
+    """Return the names of the databases."""
     return tuple(name for name in settings(path).sections() if not name.startswith("global"))
 
 
@@ -43,13 +44,13 @@ def repositories(path: Path) -> tuple[int, ...]:
     return tuple(sorted({int(name[4 : name.index("-")]) for name in options if name.startswith("repo")}))
 
 
-def answering(path: Path, stanza: str) -> configparser.ConfigParser:
+def reachable_settings(path: Path, stanza: str) -> configparser.ConfigParser:
     """Return the settings without hosts of a database that are off: the engine would wait minutes for each."""
     found = settings(path)
     own = found[stanza]
     for name in [each for each in own if re.fullmatch(r"pg\d+-host", each)]:
         try:
-            socket.create_connection((own[name], int(own[f"{name}-port"])), CONNECT_S).close()
+            socket.create_connection((own[name], int(own[f"{name}-port"])), CONNECT_TIMEOUT_S).close()
         except OSError:
             number = name.removesuffix("host")
             for each in [each for each in own if each.startswith(number)]:
@@ -57,18 +58,9 @@ def answering(path: Path, stanza: str) -> configparser.ConfigParser:
     return found
 
 
-def read_proofs() -> Data:
-    """Return what came of earlier proofs, by database and number of the repository."""
-    return written(PROOFS)
-
-
-def written(path: Path) -> Data:
-    """Return what was written down; nothing when a power cut has left half of it."""
-    try:
-        found: Data = json.loads(path.read_text())
-        return found
-    except (FileNotFoundError, ValueError):
-        return {}
+def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
+    """Return the last restore tests on this host, by stanza and number of the repository."""
+    return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS, {})
 
 
 def leads(stanza: str) -> bool:
@@ -78,16 +70,18 @@ def leads(stanza: str) -> bool:
     return (data / "postmaster.pid").exists() and not (data / "standby.signal").exists()
 
 
-def pgbackrest(path: Path, stanza: str, *words: str, timeout_s: float | None = None) -> str:
-    """Run the engine and return what it prints. Raises Failed with its own reason."""
-    argv = [PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words]
-    try:
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_s)
-    except subprocess.TimeoutExpired:
-        raise Failed(f"no answer within {timeout_s:g} s") from None
-    if done.returncode:
-        raise Failed(reason(done.stdout + done.stderr) or f"pgbackrest {words[-1]}: exit code {done.returncode}")
-    return done.stdout
+def pgbackrest(path: Path, stanza: str, *words: str, timeout_s: float = QUERY_TIMEOUT_S) -> str:
+    """Run pgBackRest with a file of settings, and return what it prints. Raises Failed."""
+    return checked(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), timeout_s))
+
+
+def checked(result: commands.Result) -> str:
+    """Return what pgBackRest has printed. Raises Failed with its own reason."""
+    if result.timed_out:
+        raise TimedOut(result.stderr)
+    if not result.ok:
+        raise Failed(reason(result.stdout + result.stderr) or result.failure)
+    return result.stdout
 
 
 def reason(text: str) -> str:
@@ -97,14 +91,18 @@ def reason(text: str) -> str:
     return " ".join([lines[0].partition("]: ")[2] or lines[0], *hints[:2]]) if lines else ""
 
 
-def info(path: Path, stanza: str, number: int) -> list[Data]:
+def info(path: Path, stanza: str, number: int) -> list[Info]:
     """Return what a repository says of a database. Raises Failed when it does not answer."""
-    answer = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info", timeout_s=ANSWER_S))
-    found: list[Data] = answer
+    found: list[Info] = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "info"))
     return found
 
 
-def of_present(found: Data) -> list[Data]:
-    """Return the backups in an info that are of the database as it is now, not of one before it was made anew."""
-    present = found["db"][-1]["id"] if found["db"] else 0
-    return [each for each in found["backup"] if each["database"]["id"] == present]
+def current_backups(answer: list[Info]) -> list[Info]:
+    """Return the backups in an `info`, oldest first, without those of a database that was since initialised anew."""
+    ids = ((found, found["db"][-1]["id"]) for found in answer if found["db"])
+    return [each for found, current in ids for each in found["backup"] if each["database"]["id"] == current]
+
+
+def newest_end(backups: list[Info]) -> float:
+    """Return when the newest backup ended, 0 when there is none."""
+    return float(backups[-1]["timestamp"]["stop"]) if backups else 0.0

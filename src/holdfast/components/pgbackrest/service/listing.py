@@ -1,80 +1,102 @@
-"""What all repositories have that this host reaches."""
+"""The contents of all repositories that this host reaches."""
 
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from .backups import ended
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import RestoreTest
+
 from .engine import (
-    ANSWER_S,
     DATABASES,
     FOLDER,
     OWN,
-    Data,
-    Failed,
+    QUERY_TIMEOUT_S,
+    STANZA_TIMEOUT_S,
+    Info,
+    current_backups,
     info,
     leads,
-    of_present,
+    newest_end,
     pgbackrest,
-    read_proofs,
+    read_restore_tests,
     repositories,
     settings,
     stanzas,
 )
-from .log import gaps, segments
+from .wal import gaps, segments
 
 
-def known(thorough: bool) -> list[Data]:
-    """Return what every repository says, asked side by side: one that is dead takes its time."""
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """What one repository has of one database. ``proven``: when a restore test of it last passed on this host.
+
+    ``newest``: see `archived_until`; ``gaps``: see `unrestorable`.
+    """
+
+    stanza: str
+    repository: int
+    proven: float
+    backups: list[Info] = field(default_factory=list)
+    newest: float = 0
+    gaps: list[tuple[float, float]] = field(default_factory=list)
+    error: str = ""
+
+
+def list_repositories(thorough: bool = False) -> list[Listing]:
+    """Return what every repository has, asked in parallel: a dead one takes its time."""
     path = DATABASES if DATABASES.exists() else OWN
     questions = [(stanza, number) for stanza in stanzas(path) for number in repositories(path)]
     with ThreadPoolExecutor(max(len(questions), 1)) as pool:
-        return list(pool.map(lambda each: answer(path, each[0], each[1], thorough), questions))
+        return list(pool.map(lambda each: list_repository(path, each[0], each[1], thorough), questions))
 
 
-def answer(path: Path, stanza: str, number: int, thorough: bool) -> Data:
-    """Return what one repository says of one database."""
-    report: Data = {"stanza": stanza, "repository": number, "backups": [], "error": ""}
-    # When a backup there was last restored on this host, and found well.
-    report["proven"] = read_proofs().get(stanza, {}).get(str(number), {}).get("proven", 0)
+def list_repository(path: Path, stanza: str, number: int, thorough: bool = False) -> Listing:
+    """Return what one repository has of one database. ``thorough``: a leader also checks that new WAL arrives."""
+    listing = Listing(stanza, number, read_restore_tests().get(stanza, {}).get(str(number), RestoreTest()).proven)
     try:
         found = info(path, stanza, number)
-        made = [each for one in found for each in of_present(one)]
+        made = current_backups(found)
         if not made:
-            return report | {"error": why_none(found)}
+            return replace(listing, error=why_none(found))
         there = segments(path, stanza, number)
-        report |= {"backups": made, "newest": newest(path, stanza, made, there), "gaps": closed(made, there)}
+        newest = archived_until(path, stanza, made, there)
+        listing = replace(listing, backups=made, newest=newest, gaps=unrestorable(made, there))
         if thorough and leads(stanza):
-            pgbackrest(FOLDER / f"push-{number}.conf", stanza, f"--archive-timeout={ANSWER_S}", "check")
+            check = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
+            pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check, timeout_s=STANZA_TIMEOUT_S)
     except Failed as error:
-        report["error"] = str(error)
-    return report
+        return replace(listing, error=str(error))
+    return listing
 
 
-def why_none(found: list[Data]) -> str:
-    """Return why a repository has no backup; what is wrong with it stands deeper than that something is."""
+def why_none(found: list[Info]) -> str:
+    """Return why a repository has no backup. Its own status says more than that of the stanza."""
     if not found:
         return "no backup yet"
     own = [each["status"]["message"] for each in found[0].get("repo", ()) if each["status"]["code"]]
     return str(next(iter(own), found[0]["status"]["message"])).partition("\n")[0]
 
 
-def newest(path: Path, stanza: str, made: list[Data], there: dict[str, float]) -> float:
-    """Return the moment up to which a repository has everything that was committed.
+def archived_until(path: Path, stanza: str, made: list[Info], there: dict[str, float]) -> float:
+    """Return the time up to which a repository has every commit. Raises Failed if it has no WAL at all.
 
-    The last segment there was closed when it was last written to, and that the database's own copy of it tells. Where
-    there is no database, it is when the segment arrived: a second later.
+    That is when its last segment was closed, which the database's own copy of the segment tells. On a host without
+    the database, it is when the segment arrived: a second later.
     """
+    if not there:
+        raise Failed("its WAL is missing, so its backups cannot be restored")
     last = max(there)
     copy = Path(settings(path)[stanza]["pg1-path"], "pg_wal", last)
-    return max(ended(made), copy.stat().st_mtime if copy.exists() else there[last])
+    return max(newest_end(made), copy.stat().st_mtime if copy.exists() else there[last])
 
 
-def closed(made: list[Data], there: dict[str, float]) -> list[tuple[float, float]]:
-    """Return the times that cannot be restored, as log is missing; 0 for an end: no backup was made since."""
+def unrestorable(made: list[Info], there: dict[str, float]) -> list[tuple[float, float]]:
+    """Return the periods for which WAL is missing. One that ends at 0 is open: no backup was made since."""
     found = []
     for before, after in gaps(name for name in there if name >= made[0]["archive"]["start"]):
         ends = [each["timestamp"]["stop"] for each in made if each["archive"]["start"] >= after]
-        # A backup can be restored up to its end, which comes a moment after the last of the log that it needs.
+        # A backup can be restored up to its end, which comes a moment after the last WAL that it needs.
         whole = [each["timestamp"]["stop"] for each in made if each["archive"]["stop"] <= before]
         found.append((max([there[before], *whole]), min(ends, default=0.0)))
     return found

@@ -1,116 +1,110 @@
-"""Backups: made, thinned out, read, and listed."""
+"""Backups of applications' files: making, verifying and listing them."""
 
-import subprocess
 import time
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
-from .mending import mend
-from .notes import CHECKS, NOTE, Data, is_known, note, noted, settings
-from .places import PATIENT, Failed, NotMadeError, asked, restic, snapshots, unready
-from .streams import tidy
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import RestoreTest, attempt
+from holdfast.model.backup_schedule import HOUR_S, WEEK_S, is_due
 
-OFTEN_S = 3000.0
-DAY_S = 86400.0
-WEEK_S = 7 * DAY_S
-# All that is kept of the last two days; of the time before it one a day.
-ALL_WITHIN = "2d"
+from .progress import ROOT, is_known, progress, record
+from .repair import repair
+from .repository import LONG_LOCK_WAIT, exists, listings, prepare, restic
+from .retention import expire
+from .settings import Repository, settings
+
+UNIT = "restic-upkeep.service"
+STOP_TIMEOUT_S = 600.0
+# The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
+CHECKS = ROOT / "checks.json"
 
 
-def back_up(name: str, places: list[Data], *marks: str, wait: str = PATIENT) -> dict[str, str]:
-    """Save the files of an application in every place; return what went wrong, by place.
-
-    ``wait``: how long for a lock that somebody else has.
-    """
-    folders = settings()["applications"][name]["folders"]
-    there = [each for each in folders if Path(each).is_dir()]
-    owner = ("--host", settings()["host"])
-    wrong = {}
-    for place in places if there else ():
-        words = ("backup", "--quiet", *owner, "--tag", ",".join((name, *marks)), *there)
+def back_up(names: Sequence[str], repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
+    """Back up the files of applications; return the failures, by repository. ``wait``: for somebody else's lock."""
+    host, applications, failures = settings().host, settings().applications, {}
+    for repository in repositories:
         try:
-            restic(place, wait, *words)
+            prepare(repository)
+            for name in names:
+                if there := [each for each in applications[name].folders if Path(each).is_dir()]:
+                    tag = ",".join((name, *tags))
+                    restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", tag, *there)
         except Failed as error:
-            wrong[place["place"]] = str(error)
-    return wrong
+            failures[repository.place] = str(error)
+    return failures
 
 
-def run(places: list[Data]) -> dict[str, str]:
-    """Save the files of all applications here, and note what came of it. Returns what went wrong, by place."""
+def back_up_all(repositories: Sequence[Repository]) -> dict[str, str]:
+    """Back up all applications of this host, and record the outcome. Returns the failures, by repository."""
     begun = time.time()
-    wrong = unready(places)
-    for name in settings()["applications"]:
-        if is_known(name):
-            wrong |= back_up(name, [each for each in places if each["place"] not in wrong])
-    well = [each["place"] for each in places if each["place"] not in wrong]
-    note(NOTE, at=begun, newest=noted(NOTE).get("newest", {}) | dict.fromkeys(well, begun), wrong=wrong)
-    return wrong
+    failures = back_up(list(filter(is_known, settings().applications)), repositories, wait=LONG_LOCK_WAIT)
+    made = {each.place: begun for each in repositories if each.place not in failures}
+    record(at=begun, newest=progress().newest | made, wrong=failures)
+    return failures
 
 
 def upkeep() -> dict[str, str]:
-    """Make the backup of an hour. Once a day, what is too old goes from the places that this host keeps."""
-    mend()
-    newest = noted(NOTE).get("newest", {})
-    wrong = run([each for each in settings()["places"] if time.time() - newest.get(each["place"], 0) > OFTEN_S])
-    thinned = noted(NOTE).get("thinned", {})
-    for place in settings()["places"]:
-        name = place["place"]
-        if place["kept"] and name not in wrong:
-            tidy(place)
-        if place["kept"] and name not in wrong and time.time() - thinned.get(name, 0) > DAY_S:
-            thin(place)
-            thinned |= {name: time.time()}
-            note(NOTE, thinned=thinned)
-    return wrong
+    """Make the hourly backups that are due, and apply the retention. Returns the failures. Raises Failed."""
+    repair()
+    newest, every = progress().newest, settings().places
+    failures = back_up_all([each for each in every if is_due(time.time(), newest.get(each.place, 0), HOUR_S)])
+    for repository in every:
+        if repository.kept and repository.place not in failures:
+            expire(repository)
+    return failures
 
 
-def pause() -> None:
-    """End a backup that is being made: somebody waits for files. `soon` goes on with it."""
-    subprocess.run(["systemctl", "stop", "restic-upkeep.service"])
+def stop_upkeep() -> None:
+    """End a backup that is being made: somebody waits for a restore."""
+    commands.systemctl("stop", UNIT, timeout_s=STOP_TIMEOUT_S)
 
 
-def soon() -> None:
-    """Have the unit of the backups started, which goes on trying."""
-    subprocess.run(["systemctl", "start", "--no-block", "restic-upkeep.service"])
+def start_upkeep() -> None:
+    """Start the unit of the backups, which retries until they are made."""
+    commands.systemctl("start", "--no-block", UNIT)
 
 
-def thin(place: Data) -> None:
-    """Remove files that are older than they have to be, and give their room back. Raises Failed."""
-    within = ("--keep-within", ALL_WITHIN, "--keep-within-daily", f"{settings()['days']}d")
-    # Not what databases have there.
-    if names := sorted({f"--tag={each['application']}" for each in snapshots(place)}):
-        restic(place, PATIENT, "forget", "--quiet", "--group-by", "host,tags", *names, *within)
-    restic(place, PATIENT, "prune", "--quiet")
+def read_checks() -> dict[str, RestoreTest]:
+    """Return the last verification of each repository."""
+    return records.read_or(dict[str, RestoreTest], CHECKS, {})
 
 
-def check() -> None:
-    """Read the places that this host keeps, if a week has passed, and compare all with its checksums.
-
-    Of a storage elsewhere a part is read: all of it may cost money.
-    """
-    for place in settings()["places"]:
-        done = noted(CHECKS).get(place["place"], {})
-        if not place["kept"] or time.time() - done.get("at", 0) < WEEK_S:
-            continue
+def verify_if_due() -> None:
+    """Verify the repositories that this host keeps, once a week."""
+    for repository in settings().places:
+        previous = read_checks().get(repository.place, RestoreTest())
         try:
-            # Others go on making backups meanwhile.
-            restic(place, "check", "--no-lock", "--read-data" if place["here"] else "--read-data-subset=5%")
-            done = {"why": "", "proven": time.time()}
-        except NotMadeError:
-            continue
+            if repository.kept and is_due(time.time(), previous.at, WEEK_S) and exists(repository):
+                result = attempt(partial(verify, repository), previous)
+                records.write(CHECKS, read_checks() | {repository.place: result})
         except Failed as error:
-            done |= {"why": f"restic check finds damage: {error}"}
-        note(CHECKS, **{place["place"]: done | {"at": time.time()}})
+            # Not damage: the backups report a repository that does not answer, and the next hour tries again.
+            print(error)
 
 
-def listed() -> list[Data]:
-    """Return what every place has."""
-    checks = noted(CHECKS)
+def verify(repository: Repository) -> str:
+    """Compare the data with their checksums; off-site only a sample, as reading may cost money. Raises Failed."""
+    try:
+        # Others go on making backups meanwhile.
+        restic(repository, "check", "--no-lock", "--read-data" if repository.here else "--read-data-subset=5%")
+    except Failed as error:
+        raise Failed(f"restic check finds damage: {error}") from None
+    return "verified"
+
+
+def list_backups() -> list[dict[str, object]]:
+    """Return the backups of files in every repository."""
+    checks = read_checks()
+    found = ((each, checks.get(each.repository.place, RestoreTest())) for each in listings(settings().places))
     return [
         {
-            "place": place["place"],
-            "backups": [] if isinstance(had, str) else had,
-            "error": had if isinstance(had, str) else checks.get(place["place"], {}).get("why", ""),
-            "proven": checks.get(place["place"], {}).get("proven", 0),
+            "place": listing.repository.place,
+            "backups": [each for each in listing.snapshots if each.application],
+            "error": listing.error or check.why,
+            "proven": check.proven,
         }
-        for place, had in asked(settings()["places"])
+        for listing, check in found
     ]

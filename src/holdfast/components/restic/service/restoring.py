@@ -1,41 +1,49 @@
-"""Files that come back: to a new server, or because somebody wants them."""
+"""Restoring the files of an application: to a new server, or at an operator's command."""
 
 import json
 import os
 import re
 import shutil
 import stat
-import subprocess
 import time
-from collections.abc import Callable
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from datetime import datetime
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
+from typing import Any
 
+from holdfast.host import commands
+from holdfast.host.errors import Failed
 from holdfast.host.files import flush
+from holdfast.host.waiting import polls
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
 
-from .backups import back_up, soon
-from .notes import NOTE, Data, begun, mark, note, noted, settings
-from .places import HURRIED, UNDO, Answers, Failed, asked, for_reading, moment, restic, run, unready
+from .backups import back_up, start_upkeep
+from .progress import ROOT, interrupted, mark, progress, record
+from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run
+from .settings import Application, Repository, settings
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
-# So long a place may be silent while a server is set up: one on another new host is only just starting.
-SILENT_S = 20.0
+# How long a new server waits for a silent repository: one on another new host is only just starting.
+SILENT_TIMEOUT_S = 20.0
+# A line of restic's JSON about one file.
+Difference = dict[str, Any]
 
 
 def first(name: str, may_be_empty: bool = False) -> None:
-    """Bring the files back that the empty folders of an application had on this host: its server is a new one.
+    """On a new server, restore the empty folders of an application.
 
-    Raises Failed while nobody can know whether it had any: it must not serve, or save, an empty folder then.
+    Raises Failed while nobody can know whether it had files: it must not serve, or back up, an empty folder then.
     """
-    own = settings()["applications"][name]
-    lacking = [each for each in own["folders"] if each in begun(name) or is_empty(Path(each))]
+    own = settings().applications[name]
+    lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
     if lacking and (found := last_backup(name, may_be_empty)):
         mark(name, *lacking)
-        bring_back(*found, own | {"folders": lacking}, missing=False)
-        print(f"the files of {name} are those of {words(found[1]['begun'])}, from {found[0]['place']}")
+        restore_folders(*found, replace(own, folders=lacking), missing=False)
+        print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}")
     mark(name)
-    soon()
+    start_upkeep()
 
 
 def is_empty(folder: Path) -> bool:
@@ -43,141 +51,140 @@ def is_empty(folder: Path) -> bool:
     return not folder.is_dir() or not any(folder.iterdir())
 
 
-def last_backup(name: str, may_be_empty: bool) -> tuple[Data, Data] | None:
-    """Return the newest backup of an application here; None when every place says that it has none. Raises Failed."""
-    until = time.monotonic() + SILENT_S
-    while True:
-        answers = asked(settings()["places"])
-        silent = [each for _, each in answers if isinstance(each, str)]
+def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
+    """Return an application's newest backup; None when every repository says that it has none. Raises Failed."""
+    for _ in polls(SILENT_TIMEOUT_S, 1.0):
+        answers = listings(settings().places)
+        silent = [each.error for each in answers if each.error]
         if (found := newest_of(name, answers, time.time())) or not silent or may_be_empty:
             return found
-        if time.monotonic() > until:
-            way = f"if it never had any, run this on {settings()['host']}: {PROGRAM} first {name} --empty"
-            raise Failed(f"nobody knows whether {name} has files in the backups: {'; '.join(silent)}; {way}")
-        time.sleep(1)
+    way = f"if it never had any, run this on {settings().host}: {PROGRAM} first {name} --empty"
+    raise Failed(f"nobody knows whether {name} has files in the backups: {'; '.join(silent)}; {way}")
 
 
-def newest_of(name: str, answers: Answers, before: float, undo: bool = False) -> tuple[Data, Data] | None:
-    """Return the newest backup of an application on this host that was begun before a moment, and its place.
+def newest_of(
+    name: str, answers: Iterable[Listing], before: float, undo: bool = False
+) -> tuple[Repository, Snapshot] | None:
+    """Return the newest backup of an application on this host that began before a time, and its repository.
 
-    ``undo``: only those of states that a restore has ended; else only the others.
+    ``undo``: only backups of what a restore has replaced; else only the others.
     """
-    found = [
-        (each["begun"], place, each)
-        for place, had in answers
-        if not isinstance(had, str)
-        for each in had
-        if (each["application"], each["host"], each["undo"]) == (name, settings()["host"], undo)
-        and each["begun"] <= before
-    ]
-    return max(found, key=lambda each: each[0])[1:] if found else None
+    wanted = (name, settings().host, undo)
+    found = (
+        (listing.repository, each)
+        for listing in answers
+        for each in listing.snapshots
+        if (each.application, each.host, each.undo) == wanted and each.begun <= before
+    )
+    return max(found, key=lambda pair: pair[1].begun, default=None)
 
 
-def restore(name: str, wanted: str, missing: bool) -> None:
-    """Have the files of an application go back to a moment. What is there now is saved first. Raises Failed."""
-    own = settings()["applications"].get(name)
+def restore(name: str, target: str, missing: bool) -> None:
+    """Restore the files of an application, after a backup of what is there now. Raises Failed."""
+    own = settings().applications.get(name)
     if own is None:
         raise Failed(f"no files of {name} on this host")
-    before = noted(NOTE).get("undo", {})
-    if wanted == UNDO and name not in before:
-        raise Failed(f"the files of {name} were never brought back here")
-    until = {"latest": time.time(), UNDO: before.get(name, 0.0)}.get(wanted) or moment(wanted)
-    found = newest_of(name, asked(settings()["places"]), until, undo=wanted == UNDO)
+    undo = progress().undo
+    if target == UNDO and name not in undo:
+        raise Failed(f"the files of {name} were never restored here")
+    until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
+    found = newest_of(name, listings(settings().places), until, undo=target == UNDO)
     if found is None:
         raise Failed(f"no backup of the files of {name} on this host is that old")
-    place, backup = found
-    # What a restore that was cut off has left is not worth returning to; nor is what is there already.
-    if noted(NOTE).get("unfinished") != name:
-        saved = save(name, place, missing)
-        if saved and not differ(place, saved, backup):
-            finish(name, f"the files of {name} are those of {words(backup['begun'])} already")
+    repository, backup = found
+    # What an interrupted restore has left is not worth returning to; nor is what is there already.
+    if progress().unfinished != name:
+        saved = save(name, repository, missing)
+        if saved and not differ(repository, saved, backup):
+            finish(name, f"the files of {name} are those of {utc(backup.begun)} already")
             return
-        note(NOTE, undo=before | {name: time.time()}, unfinished=name)
-    bring_back(place, backup, own, missing)
+        record(undo=undo | {name: time.time()}, unfinished=name)
+    restore_folders(repository, backup, own, missing)
     mark(name)
-    finish(name, f"the files of {name} are those of {words(backup['begun'])}, from {place['place']}")
+    finish(name, f"the files of {name} are those of {utc(backup.begun)}, from {repository.place}")
 
 
-def save(name: str, place: Data, missing: bool) -> Data | None:
-    """Save what is there now in every place; return the backup in one of them.
+def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
+    """Back up what is there now to every repository; return the snapshot in one of them.
 
-    Raises Failed when none takes it, but for ``missing`` files: nothing is lost then.
+    Raises Failed when none takes it, unless only ``missing`` files are restored: nothing is lost then.
     """
-    places = settings()["places"]
-    wrong = unready(places)
-    wrong |= back_up(name, [each for each in places if each["place"] not in wrong], UNDO, wait=HURRIED)
-    if len(wrong) == len(places) and not missing:
-        raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(wrong.values())}")
-    found = None if place["place"] in wrong else newest_of(name, asked([place]), time.time(), undo=True)
+    every = settings().places
+    failures = back_up((name,), every, UNDO, wait=SHORT_LOCK_WAIT)
+    if len(failures) == len(every) and not missing:
+        raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
+    found = None if repository.place in failures else newest_of(name, listings([repository]), time.time(), undo=True)
     return found[1] if found else None
 
 
-def differ(place: Data, present: Data, backup: Data) -> bool:
-    """Tell whether a backup has other files, or other content, than another one."""
-    summary = json.loads(restic(place, "diff", "--json", "--no-lock", present["id"], backup["id"]).splitlines()[-1])
+def differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
+    """Tell whether two snapshots differ in their files, or in the content of one."""
+    summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
     kinds = ("files", "dirs", "others")
     return bool(summary["changed_files"]) or any(summary[how][kind] for how in ("added", "removed") for kind in kinds)
 
 
 def finish(name: str, what: str) -> None:
-    """Note that a restore has come to its end, and say how."""
-    note(NOTE, unfinished="", restored=noted(NOTE).get("restored", {}) | {name: time.time()})
+    """Record that a restore has ended, and say how."""
+    record(unfinished="", restored=progress().restored | {name: time.time()})
     print(what)
 
 
-def bring_back(place: Data, backup: Data, own: Data, missing: bool) -> None:
+def restore_folders(repository: Repository, backup: Snapshot, own: Application, missing: bool) -> None:
     """Put the files of a backup in place; ``missing``: only those that are not there. Raises Failed."""
     how = ("--overwrite=never",) if missing else ("--overwrite=always", "--delete")
-    state = Path("/var/lib", own["user"])
-    for folder in own["folders"]:
-        if folder not in backup["paths"]:
+    state = Path("/var/lib", own.user)
+    for folder in own.folders:
+        if folder not in backup.paths:
             continue
-        what = (for_reading(place), "restore", f"{backup['id']}:{folder}")
+        what = (lock_option(repository), "restore", f"{backup.id}:{folder}")
         if state.exists() and (owner := state.lstat()).st_uid:
-            put_back(place, what, Path(folder), how, owner)
+            put_back(repository, what, Path(folder), how, owner)
             continue
         # The application has never run here: nobody but root could write there so far.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(place, *what, "--quiet", "--target", folder, *how)
+        restic(repository, *what, "--quiet", "--target", folder, *how)
         # A new server may have given the user another number. Before its first start there is none:
         # systemd gives it the whole folder then.
-        subprocess.run(["chown", "-hR", f"{own['user']}:{own['user']}", "--", folder], capture_output=True)
-    # Before any note says that they are back.
-    flush(*map(Path, own["folders"]))
+        commands.run(("chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_TIMEOUT_S)
+    # Before any record says that they are back.
+    flush(*map(Path, own.folders))
 
 
-def put_back(place: Data, what: tuple[str, ...], folder: Path, how: tuple[str, ...], owner: os.stat_result) -> None:
+def put_back(
+    repository: Repository, what: tuple[str, ...], folder: Path, how: tuple[str, ...], owner: os.stat_result
+) -> None:
     """Put files into a folder of an application that may run: what it can turn into a link, root does not write to.
 
-    The engine only tells what differs, and restores that beside it. The application's own user moves it there.
+    restic only tells what differs, and restores that beside it. The application's own user moves it there.
     """
-    found = differences(place, *what, "--target", str(folder), *how)
+    found = differences(repository, *what, "--target", str(folder), *how)
     gone = [each["item"] for each in found if each["action"] == "deleted"]
-    with TemporaryDirectory(dir=NOTE.parent) as name:
+    with TemporaryDirectory(dir=ROOT) as name:
         if patterns := wanted(found):
             Path(name, "patterns").write_text("".join(f"{each}\n" for each in patterns))
             beside, chosen = Path(name, "files"), ("--include-file", f"{name}/patterns")
-            restic(place, *what, "--quiet", "--target", str(beside), *chosen)
+            restic(repository, *what, "--quiet", "--target", str(beside), *chosen)
         else:
             (beside := Path(name, "files")).mkdir()
-        subprocess.run(["chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", str(beside)], check=True)
+        commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", beside), DATA_TIMEOUT_S)
         as_owner(owner, beside, lambda: move_in(folder, gone, missing="--delete" not in how))
 
 
-def differences(place: Data, *words: str) -> list[Data]:
-    """Return what the engine would do to each file. Raises Failed."""
-    done = run(place, *words, "--dry-run", "--json", "-vv")
+def differences(repository: Repository, *words: str) -> list[Difference]:
+    """Return what restic would do to each file. Raises Failed."""
+    done = run(repository, *words, "--dry-run", "--json", "-vv")
     messages = [json.loads(line) for line in (done.stdout + done.stderr).splitlines() if line.startswith("{")]
     # It stumbles over a file where a directory was, and would go on.
     wrong = [
         each | {"action": "restored"} for each in messages if each["message_type"] == "error" and each.get("item")
     ]
-    if done.returncode and not wrong:
-        raise Failed(f"{place['place']}: {(done.stderr.strip() or 'no answer').splitlines()[-1]}")
+    if not done.ok and not wrong:
+        raise Failed(f"{repository.place}: {(done.stderr.strip() or 'no answer').splitlines()[-1]}")
     return [each for each in messages if each["message_type"] == "verbose_status"] + wrong
 
 
-def wanted(found: list[Data]) -> list[str]:
+def wanted(found: list[Difference]) -> list[str]:
     """Return patterns for what is to be restored; a directory with something in it would bring all of that."""
     parents = {str(parent) for each in found for parent in PurePath(each["item"]).parents}
     names = [each["item"] for each in found if each["action"] in ("restored", "updated")]
@@ -247,8 +254,3 @@ def clear(path: Path) -> None:
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)
-
-
-def words(seconds: float) -> str:
-    """Return a moment as people read it."""
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S} UTC"

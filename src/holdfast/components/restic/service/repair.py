@@ -1,4 +1,4 @@
-"""What a power cut, or a process that was killed, leaves behind in the repository that this host keeps."""
+"""Repair of what a power cut or a killed process leaves behind in the repository on this host."""
 
 import hashlib
 import re
@@ -8,10 +8,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.errors import Failed
 
-from .notes import DAMAGED, OWED, SPARE, Data, settings
-from .places import HURRIED, Failed, forget_dead, restic
+from .progress import ROOT
+from .repository import SHORT_LOCK_WAIT, remove_stale_locks, restic
+from .settings import Repository, settings
 
+# Damaged files; a mark that the index must be rebuilt for them; a copy of the config and keys, which all else needs.
+DAMAGED, OWED, SPARE = ROOT / "damaged", ROOT / "index-owed", ROOT / "spare"
 # All but its config are called by the SHA-256 of what is in them. Small ones are read whole; of the data only those
 # that are empty are noticed here, the others when all is read once a week.
 SMALL, LARGE = ("keys", "locks", "snapshots", "index"), "data"
@@ -19,20 +23,20 @@ INDEXED = ("index", LARGE)
 NAME = re.compile("[0-9a-f]{64}")
 
 
-def mend() -> None:
+def repair() -> None:
     """Put aside what is damaged in the repository kept here, and remove locks of dead processes."""
-    for place in settings()["places"]:
-        root = Path(place["repository"])
-        if place["here"] and root.is_dir() and any(root.iterdir()):
+    for repository in settings().places:
+        root = Path(repository.repository)
+        if repository.here and root.is_dir() and any(root.iterdir()):
             try:
-                mend_one(place, root)
+                repair_one(repository, root)
             except Failed as error:
-                # Whoever uses it hears the same, and tells it.
+                # The next backup fails for the same reason, and reports it.
                 print(error)
 
 
-def mend_one(place: Data, root: Path) -> None:
-    """Mend one repository. Raises Failed."""
+def repair_one(repository: Repository, root: Path) -> None:
+    """Repair one repository. Raises Failed."""
     for file in damaged(root):
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
@@ -40,11 +44,11 @@ def mend_one(place: Data, root: Path) -> None:
         put_aside(file)
     if not keep_spare(root):
         return
-    forget_dead(place)
+    remove_stale_locks(repository)
     if OWED.exists():
         # Else new backups would count on data that are gone, and old ones could not be removed.
-        restic(place, HURRIED, "repair", "index")
-        restic(place, HURRIED, "repair", "snapshots", "--forget")
+        restic(repository, SHORT_LOCK_WAIT, "repair", "index")
+        restic(repository, SHORT_LOCK_WAIT, "repair", "snapshots", "--forget")
         OWED.unlink(missing_ok=True)
 
 

@@ -4,51 +4,61 @@ The state in a repository may hold the only key of its backups, so only a cluste
 tells vaults apart, as no rotation changes it; the recovery key cannot, and no server has it.
 """
 
-import json
 import os
-import subprocess
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.host.files import replace
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DAY_S
 
-from .engine import ANSWER_S, OWN, PGBACKREST, SPOOL, Data, Failed, reason, repositories, settings, written
+from .engine import OWN, PGBACKREST, QUERY_TIMEOUT_S, SPOOL, checked, reason, repositories, settings
 
 STATE = Path("/var/lib/holdfast/state")
-# By repository: the ``version`` of the state that it has; or ``why`` not, or that it is ``foreign``.
+# An `Upload` for each repository, by number.
 SENT = SPOOL / "state.json"
 # Where it is in a repository, beside `archive` and `backup`; and a file that only the key of its vault decrypts.
 THERE, OWNER = "state", "state.owner"
 # How that file begins, like the engine's own info files. One wrong key in 256 decrypts without an error, into noise.
-HEADER = b"[backrest]\n"
+HEADER = "[backrest]\n"
 # The engine's exit code for what it cannot decrypt.
 CRYPTO_ERROR = 95
+
+
+@dataclass(frozen=True, slots=True)
+class Upload:
+    """The ``version`` of the state that a repository has; or ``why`` it has not, or that it is another vault's."""
+
+    version: int = 0
+    why: str = ""
+    foreign: bool = False
 
 
 class WrongKeyError(Failed):
     """The key of the backups does not decrypt a file."""
 
 
-def keep_state() -> None:
-    """Bring the copy in every repository that this host serves up to date, and note what came of it."""
+def upload_state() -> None:
+    """Bring the copy in every repository that this host serves up to date, and record the outcome."""
     if not (STATE / "current").exists():
         return
-    done, before = {"version": (STATE / "current").stat().st_mtime_ns}, written(SENT)
+    done, before = Upload((STATE / "current").stat().st_mtime_ns), records.read_or(dict[int, Upload], SENT, {})
     # An operator is changing the state just now: the next upkeep copies the new one.
     with suppress(FileNotFoundError):
-        notes = {str(each): done if before.get(str(each)) == done else sent(each, done) for each in repositories(OWN)}
-        if notes != before:
-            replace(SENT, json.dumps(notes).encode(), 0o644)
+        after = {each: done if before.get(each) == done else upload(each, done) for each in repositories(OWN)}
+        if after != before:
+            records.write(SENT, after)
 
 
-def sent(number: int, done: Data) -> Data:
-    """Copy the state unless the repository is another vault's; return the note, which is ``done`` if all worked."""
+def upload(number: int, done: Upload) -> Upload:
+    """Copy the state unless the repository is another vault's; return ``done`` if that worked."""
     try:
         if not claim(number):
-            return {"foreign": True}
+            return Upload(foreign=True)
         copy(number)
     except Failed as error:
-        return {"why": str(error)}
+        return Upload(why=str(error))
     return done
 
 
@@ -60,7 +70,7 @@ def claim(number: int) -> bool:
         infos = names(number, folder) & {"backup.info", "backup.info.copy"}
         if infos and not any(opens(number, f"{folder}/{name}") for name in infos):
             return False
-    command(number, "repo-put", OWNER, content=HEADER)
+    command(number, "repo-put", OWNER, content=HEADER.encode())
     return True
 
 
@@ -79,26 +89,22 @@ def copy(number: int) -> None:
     # What names the others comes last: a copy that was cut off is still the one before.
     for name in (*(here - there - {"current"}), "current"):
         # What is sealed is not encrypted again. A release may be large: the engine's own I/O timeout ends a stall.
-        command(number, "--raw", "repo-put", f"{THERE}/{name}", content=(STATE / name).read_bytes(), timeout_s=None)
+        command(number, "--raw", "repo-put", f"{THERE}/{name}", content=(STATE / name).read_bytes(), timeout_s=DAY_S)
     for name in there - here:
         command(number, "repo-rm", f"{THERE}/{name}")
 
 
 def names(number: int, *folder: str) -> set[str]:
     """Return what is in a repository, or in a folder of it; nothing when there is no such folder. Raises Failed."""
-    return set(command(number, "repo-ls", *folder).decode(errors="replace").splitlines())
+    return set(command(number, "repo-ls", *folder).splitlines())
 
 
-def command(number: int, *words: str, content: bytes = b"", timeout_s: float | None = ANSWER_S) -> bytes:
+def command(number: int, *words: str, content: bytes = b"", timeout_s: float = QUERY_TIMEOUT_S) -> str:
     """Run one of the engine's commands for single files, and return what it prints. Raises Failed."""
     argv = (PGBACKREST, f"--config={OWN}", f"--repo={number}", "--log-level-stderr=error", *words)
     # The engine finds the key by itself only for files of its own.
     env = os.environ | {"PGBACKREST_CIPHER_PASS": settings(OWN)["global"][f"repo{number}-cipher-pass"]}
-    try:
-        done = subprocess.run(argv, input=content, env=env, capture_output=True, timeout=timeout_s)
-    except subprocess.TimeoutExpired:
-        raise Failed(f"no answer within {timeout_s:g} s") from None
-    if done.returncode:
-        why = reason(done.stderr.decode(errors="replace")) or f"pgbackrest: exit code {done.returncode}"
-        raise WrongKeyError(why) if done.returncode == CRYPTO_ERROR else Failed(why)
-    return done.stdout
+    result = commands.run(argv, timeout_s, feed=content, env=env)
+    if result.exit_code == CRYPTO_ERROR:
+        raise WrongKeyError(reason(result.stderr) or result.failure)
+    return checked(result)

@@ -1,63 +1,66 @@
-"""The log in a repository: what is there, what is missing, and how the server hands it over once more."""
+"""The WAL in a repository: which segments are there, which are missing, and how the leader archives those again."""
 
 import json
 import re
-import time
 from collections.abc import Iterable
 from itertools import pairwise
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
 
-from .engine import ANSWER_S, DATABASES, FOLDER, SPOOL, Failed, leads, pgbackrest, settings
+from .engine import DATABASES, FOLDER, SPOOL, leads, pgbackrest, settings
 
 SEGMENT = re.compile("[0-9A-F]{24}")
-# So often a repository that has missed some log is asked whether it is back.
-AGAIN_S = 10
+# `pgbackrest-push` leaves a file STANZA.NUMBER here for each repository that has missed WAL.
+MISSED = SPOOL / "missed"
+REFILL_INTERVAL_S = 10
 
 
 def refill() -> None:
-    """Have every repository that has missed some log get it, however long it is away."""
-    while marks := sorted((SPOOL / "missed").iterdir()):
-        for mark in marks:
+    """Give every repository the WAL that it has missed."""
+    # A repository may be away for any length of time; `holdfast status` shows that meanwhile.
+    for _ in polls(FOREVER, REFILL_INTERVAL_S):
+        for mark in sorted(MISSED.iterdir()):
             try:
-                hand_over_again(mark, mark.stem, int(mark.suffix[1:]))
+                archive_again(mark, mark.stem, int(mark.suffix[1:]))
             except Failed as error:
                 print(f"{mark.name}: {error}", flush=True)
-        if any(mark.exists() for mark in marks):
-            time.sleep(AGAIN_S)
+        if not any(MISSED.iterdir()):
+            return
 
 
-def hand_over_again(mark: Path, stanza: str, number: int) -> None:
-    """Have the server archive once more what a repository has not got. Raises Failed when that takes nothing yet."""
+def archive_again(mark: Path, stanza: str, number: int) -> None:
+    """Have the server archive again what a repository lacks. Raises Failed while that accepts nothing."""
     if not leads(stanza):
         # That is the leader's business now.
         mark.unlink()
         return
-    log = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
-    # One that answers may still take nothing, as its disk is full: all others would be handed over in vain.
-    if first := missing(log, stanza, number) or sorted(log.glob("archive_status/*.ready")):
+    wal = Path(settings(DATABASES)[stanza]["pg1-path"], "pg_wal").resolve()
+    # Try one segment first: a repository that answers may still have a full disk.
+    if first := missing(wal, stanza, number) or sorted(wal.glob("archive_status/*.ready")):
         path = FOLDER / f"push-{number}.conf"
-        pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(log / first[0].stem), timeout_s=ANSWER_S)
-    # Before anybody looks again: what is archived from now on goes there, too.
+        pgbackrest(path, stanza, "--no-archive-async", "archive-push", str(wal / first[0].stem))
+    # Before the second look: what is archived from now on goes there, too.
     mark.unlink()
-    for done in missing(log, stanza, number):
-        # It waits since now.
+    for done in missing(wal, stanza, number):
+        # The probe takes the file's time for how long the segment has waited.
         done.touch()
         files.move(done, done.with_suffix(".ready"))
 
 
-def missing(log: Path, stanza: str, number: int) -> list[Path]:
-    """Return the server's notes of segments that are done with, and not in a repository."""
+def missing(wal: Path, stanza: str, number: int) -> list[Path]:
+    """Return the status files of segments that count as archived, but are not in a repository."""
     there = segments(DATABASES, stanza, number)
-    every = sorted(log.glob("archive_status/*.done"))
+    every = sorted(wal.glob("archive_status/*.done"))
     return [each for each in every if SEGMENT.fullmatch(each.stem) and each.stem not in there]
 
 
 def segments(path: Path, stanza: str, number: int) -> dict[str, float]:
     """Return all segments of a database in a repository, in their order, with the time when each arrived."""
     words = (f"--repo={number}", "--recurse", "--output=json", "repo-ls", f"archive/{stanza}")
-    answer = json.loads(pgbackrest(path, stanza, *words, timeout_s=ANSWER_S))
+    answer = json.loads(pgbackrest(path, stanza, *words))
     stored = [(name.split("/"), each["time"]) for name, each in answer.items() if each["type"] == "file"]
     # A database that was made anew begins a folder of its own: 17-2 after 17-1.
     last = max((folder for (folder, *_), _ in stored if "-" in folder), key=age_of, default="")
@@ -66,7 +69,7 @@ def segments(path: Path, stanza: str, number: int) -> dict[str, float]:
 
 
 def age_of(folder: str) -> tuple[int, ...]:
-    """Return what folders of the log are sorted by."""
+    """Return what folders of WAL are sorted by."""
     return tuple(int(part) for part in folder.split("-") if part.isdigit())
 
 
@@ -78,14 +81,14 @@ def gaps(names: Iterable[str]) -> list[tuple[str, str]]:
 def follows(one: str, other: str) -> bool:
     """Tell whether nothing is missing between two segments. A new timeline begins anywhere on the one before."""
     timeline, log, segment = parts(one)
-    new, *place = parts(other)
+    new, *position = parts(other)
     after = [[log, segment + 1]]
-    # How many segments a log has depends on their size, and is a power of two.
+    # How many segments a logical WAL file has depends on their size, and is a power of two.
     if segment > 2 and segment & (segment + 1) == 0:
         after.append([log + 1, 0])
-    return place in after or (new != timeline and place <= max(after))
+    return position in after or (new != timeline and position <= max(after))
 
 
 def parts(name: str) -> tuple[int, int, int]:
-    """Return the timeline, the log and the number that a segment's name consists of."""
+    """Return the timeline, the logical file and the number that a segment's name consists of."""
     return int(name[:8], 16), int(name[8:16], 16), int(name[16:], 16)

@@ -1,0 +1,103 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""Restore a table or a database into the running server: galera-tool partial_restore FACTS TARGET DATABASE TABLE
+
+TARGET is a `state.RecoveryTarget` as JSON. One of the two names may be empty. Nothing is overwritten.
+"""
+
+import sys
+import time
+from pathlib import Path
+
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+
+from .archive_progress import record
+from .binlog_files import LOADING
+from .facts import SOCKET, Facts, facts_for_root
+from .restored_copy import identifier, sql, temporary_copy
+from .session import quoted
+from .state import RecoveryTarget
+from .store import AS_SERVER, read_catalog
+
+LIVE = Path(SOCKET)
+SYSTEM_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
+# An empty table that a database has until it is restored completely.
+HALF = f"{LOADING}_database"
+
+
+def partial_restore(facts: Facts, target: RecoveryTarget, database: str, table: str) -> None:
+    """Recover a copy, and load a table or a whole database from it. Raises Failed."""
+    with temporary_copy(facts, "part", target, read_catalog(facts)[0]) as (copy, _):
+        names = databases_with(copy, database, table)
+        if len(names) != 1:
+            where = f"in {', '.join(names)}: say which by --database" if names else "in no database at that time"
+            raise Failed(f"{table or database} was {where}")
+        print(restore_table(copy, names[0], table) if table else restore_database(copy, names[0]))
+    record(given=time.time())
+
+
+def restore_database(copy: Path, database: str) -> str:
+    """Load a database from the server behind a socket, unless it has tables already. Raises Failed."""
+    if has_tables(database, HALF):
+        # Not dropped here: the application may have written to it since.
+        way = "save what was written to it since, drop it, and give the recovery target with --to"
+        raise Failed(f"only a part of {database} is there, from a restore that was cut off: {way}")
+    if has_tables(database):
+        raise Failed(f"there is a database {database} with tables: nothing was changed")
+    sql(LIVE, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
+    sql(LIVE, f"CREATE TABLE {identifier(database, HALF)} (id INT PRIMARY KEY)")
+    load(copy, database)
+    sql(LIVE, f"DROP TABLE {identifier(database, HALF)}")
+    return f"{database} is back"
+
+
+def restore_table(copy: Path, database: str, table: str) -> str:
+    """Load a table from the server behind a socket, under another name if its own is taken. Raises Failed."""
+    name = f"restored_{table}" if has_tables(database, table) else table
+    if name != table and has_tables(database, name):
+        raise Failed(f"there is a table {database}.{name} already: rename or drop it")
+    old, loading, new = (identifier(database, each) for each in (table, LOADING, name))
+    sql(LIVE, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
+    # A table gets its name when it is complete: half of one would pass for it after a power cut.
+    sql(copy, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
+    if has_tables(database, LOADING):
+        sql(LIVE, f"DROP TABLE {loading}")
+    load(copy, database, LOADING)
+    sql(LIVE, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
+    rows = sql(LIVE, f"SELECT count(*) FROM {new}")  # noqa: S608
+    return f"{database}.{name} is there, with {rows} rows"
+
+
+def load(copy: Path, database: str, table: str = "") -> None:
+    """Dump a table, or all of a database, into the running server. Raises Failed."""
+    what = ("--skip-triggers", "--", database, table) if table else ("--routines", "--triggers", "--", database)
+    # No lock of a table reaches the other members. A DROP would be the last one, which `--before-drop` looks for.
+    how = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
+    dump = (*AS_SERVER, "mariadb-dump", "--no-defaults", f"--socket={copy}", *how, *what)
+    client = (*AS_SERVER, "mariadb", "--no-defaults", f"--socket={LIVE}", "--binary-mode", "--", database)
+    result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
+    if not result.ok:
+        raise Failed(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")
+
+
+def has_tables(database: str, table: str = "") -> bool:
+    """Tell whether the running server has a table, or any in a database. Raises Failed."""
+    only = f" AND TABLE_NAME = {quoted(table)}" if table else ""
+    where = f"TABLE_SCHEMA = {quoted(database)}{only}"
+    return bool(sql(LIVE, f"SELECT 1 FROM information_schema.TABLES WHERE {where} LIMIT 1"))  # noqa: S608
+
+
+def databases_with(copy: Path, database: str, table: str) -> list[str]:
+    """Return the databases of a copy that have a table, or that are called so."""
+    found = sql(copy, "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES").splitlines()
+    pairs = [tuple(line.split("\t")) for line in found]
+    wanted = {of for of, name in pairs if table in ("", name) and database in ("", of)}
+    return sorted(wanted.difference(SYSTEM_SCHEMAS))
+
+
+if __name__ == "__main__":
+    try:
+        partial_restore(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), *sys.argv[3:])
+    except Failed as error:
+        sys.exit(str(error))

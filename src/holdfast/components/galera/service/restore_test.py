@@ -1,0 +1,81 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""The restore test: galera-tool restore_test FACTS weekly|now
+
+weekly  restore a backup beside the database, read all of it, and remove it; not on the writer
+now     the same, within the limits of the weekly unit; prints the result
+"""
+
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+from holdfast.host import restore_tests
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import RestoreTest
+
+from .archive import archive_binlogs, last_transaction
+from .archive_progress import progress, record
+from .facts import Facts, facts_for_root
+from .peers import state_of
+from .restored_copy import identifier, sql, temporary_copy
+from .roles import WRITER
+from .state import RecoveryTarget
+from .store import as_server, read_catalog
+
+UNIT = "galera-proof.service"
+
+
+def results() -> list[tuple[str, RestoreTest]]:
+    """Return the last test of every repository, each with its subject."""
+    return [(f"the backup on {repository}", each) for repository, each in progress().proofs.items()]
+
+
+def run_restore_test(facts: Facts) -> bool:
+    """Test the repository whose turn it is; return False if it fails."""
+    begun, state = time.time(), state_of(facts, facts.own)
+    if state.read_only:
+        print("the site in charge makes the backups, and tests them")
+    elif state.role == WRITER and len(facts.members) > 1:
+        print(restore_tests.ON_LEADER)
+    else:
+        # The failure of a repository that has left the cluster file would be reported for ever.
+        earlier = {name: each for name, each in progress().proofs.items() if name in facts.places}
+        record(proofs=restore_tests.run_next(facts.places, earlier, partial(restore_and_read, facts, state.cluster)))
+    return restore_tests.report(results(), begun)
+
+
+def restore_and_read(facts: Facts, history: str, repository: str) -> str:
+    """Restore a repository's newest state, read all of it, and say what was there. Raises Failed."""
+    if not history:
+        raise Failed("the database does not run on this host")
+    committed = last_transaction()
+    archive_binlogs(facts, history, anew=True)
+    catalog = [each for each in read_catalog(facts)[0] if each.repository == repository]
+    with temporary_copy(facts, "proof", RecoveryTarget(history), catalog) as (socket, number):
+        if number < committed:
+            raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
+        tables = check_tables(socket)
+        present = sql(socket, "SHOW DATABASES").splitlines()
+        for database, question in facts.questions.items():
+            answer = sql(socket, f"USE {identifier(database)}; {question}") if database in present else "1"
+            if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
+                raise Failed(f"in {database}, {question} answers {answer or 'nothing'}")
+    return f"{tables} tables read, up to transaction {number}"
+
+
+def check_tables(socket: Path) -> int:
+    """Have a server check every table, with all rows and indexes; return how many. Raises Failed."""
+    said = as_server("mariadb-check", "--no-defaults", f"--socket={socket}", "--all-databases", "--extended")
+    lines = [line for line in said.splitlines() if "." in line.partition(" ")[0]]
+    if wrong := [line for line in lines if not line.endswith(("OK", "support check"))]:
+        raise Failed("; ".join(wrong[:3]))
+    return len(lines)
+
+
+if __name__ == "__main__":
+    try:
+        now = sys.argv[2] == "now"
+        sys.exit(not (restore_tests.run_now(UNIT, results) if now else run_restore_test(facts_for_root(sys.argv[1]))))
+    except Failed as error:
+        sys.exit(str(error))

@@ -1,0 +1,160 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""Point-in-time recovery into a copy beside the database: galera-tool restored_copy FACTS TARGET
+
+As a program it opens a copy for people to look into. TARGET is a `state.RecoveryTarget` as JSON.
+"""
+
+import re
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from holdfast.host import records
+from holdfast.host.errors import Failed
+from holdfast.host.restored_copies import RestoredCopy
+from holdfast.host.waiting import polls, wait_until
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
+
+from .archive_progress import record
+from .catalog import Entry, base_of, binlogs_after, lacks_binlog, restorable_until
+from .facts import COPIES, USER, Facts, facts_for_root
+from .state import RecoveryTarget
+from .store import as_server, ask, download, read_catalog
+
+UNIT = "galera-copy.service"
+SERVER = (
+    "/usr/sbin/mariadbd",
+    "--no-defaults",
+    "--skip-networking",
+    "--skip-log-bin",
+    "--wsrep-on=OFF",
+    "--event-scheduler=OFF",
+    "--performance-schema=OFF",
+    "--innodb-buffer-pool-size=256M",
+    # It can be made anew at any time.
+    "--innodb-flush-log-at-trx-commit=0",
+)
+# It tells the number of its last transaction only as a member of a cluster, though it joins none then.
+RECOVER = (
+    "/usr/sbin/mariadbd",
+    "--no-defaults",
+    "--skip-networking",
+    "--skip-log-bin",
+    "--binlog-format=ROW",
+    "--wsrep-on=ON",
+    "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+    "--wsrep-cluster-address=gcomm://",
+    "--wsrep-gtid-mode=ON",
+    "--wsrep-recover",
+)
+START_TIMEOUT_S, STOP_TIMEOUT_S = 120.0, 600.0
+
+
+def copy_in(folder: Path) -> RestoredCopy:
+    """Return the copy in a folder."""
+    return RestoredCopy(folder, as_server, stop)
+
+
+def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequence[Entry]) -> int:
+    """Recover into an empty folder, and leave a server running there; return its last transaction. Raises Failed."""
+    base = base_of(catalog, target)
+    download(facts, base, "mbstream", "--extract", "--directory", str(folder))
+    as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
+    number = position_of(folder)
+    print(f"restored the backup of {utc(base.begun)} from {base.repository}", flush=True)
+    start(folder)
+    for each in binlogs_after(catalog, base, number):
+        file = folder / each.name
+        download(facts, each, "dd", f"of={file}", "status=none")
+        found = ask("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
+        as_server("rm", "--", str(file))
+        number = int(found["number"])
+        if found["reached"]:
+            return number
+    if lacks_binlog(catalog, base, target, number):
+        way = f"choose {utc(restorable_until(catalog, base))} or earlier, or a time after the next backup"
+        raise Failed(f"binlog is missing before the recovery target: {way}")
+    return number
+
+
+def position_of(folder: Path) -> int:
+    """Return the last transaction that the files of a copy have. Raises Failed."""
+    said = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *own_files(folder))
+    found = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", said)
+    if not found:
+        raise Failed("the backup does not say which transaction is its last one")
+    return int(found[1])
+
+
+def own_files(folder: Path) -> tuple[str, ...]:
+    """Return what keeps a server apart from the one that serves: all that is its own is in its folder."""
+    return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
+
+
+def start(folder: Path) -> None:
+    """Start a server with a copy, which only its socket leads to. Raises Failed."""
+    log = f"--log-error={folder / 'server.log'}"
+    # Nobody's child: its end is seen by whoever stops it.
+    as_server("sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER, *own_files(folder), log)
+    for _ in polls(START_TIMEOUT_S, 0.2):
+        with suppress(Failed):
+            sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
+            return
+    raise Failed(f"the copy does not start: {as_server('tail', '-n', '3', str(folder / 'server.log'))}")
+
+
+def stop(folder: Path) -> None:
+    """Stop the server of a copy, if it runs, and wait for its end. Raises Failed."""
+    pid = as_server("sh", "-c", 'cat "$0" 2>/dev/null || true', str(folder / "pid"))
+    if not is_server_of(pid, folder):
+        return
+    as_server("kill", pid)
+    wait_until("the server of the copy to stop", lambda: not Path("/proc", pid).exists(), STOP_TIMEOUT_S, 0.1)
+
+
+def is_server_of(pid: str, folder: Path) -> bool:
+    """Tell whether a process runs a copy. After a power cut its number is nobody's, or that of the real database."""
+    try:
+        arguments = Path("/proc", pid, "cmdline").read_bytes().split(b"\0") if pid.isdigit() else []
+    except OSError:
+        return False
+    return f"--datadir={folder}".encode() in arguments
+
+
+def sql(socket: Path, text: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
+    """Return what a statement prints on the server behind a socket. Raises Failed."""
+    how = ("--no-defaults", f"--socket={socket}", "--skip-column-names", "--batch")
+    return as_server("mariadb", *how, "--execute", text, timeout_s=timeout_s)
+
+
+def identifier(*names: str) -> str:
+    """Return the name of a database, or of a table in one, as it stands in a statement."""
+    return ".".join(f"`{each.replace('`', '``')}`" for each in names)
+
+
+@contextmanager
+def temporary_copy(
+    facts: Facts, name: str, target: RecoveryTarget, catalog: Sequence[Entry]
+) -> Iterator[tuple[Path, int]]:
+    """Have a copy run while the block does; yield its socket and its last transaction. Raises Failed."""
+    with copy_in(COPIES / name).temporary(base_of(catalog, target).data_bytes) as folder:
+        yield folder / "socket", recover(facts, folder, target, catalog)
+
+
+def open_copy(facts: Facts, target: RecoveryTarget) -> None:
+    """Recover a copy, and leave it running. Raises Failed."""
+    copy, catalog = copy_in(COPIES / "open"), read_catalog(facts)[0]
+    server = (*SERVER, *own_files(copy.folder))
+    with copy.opening(base_of(catalog, target).data_bytes, UNIT, server, f"User={USER}") as folder:
+        recover(facts, folder, target, catalog)
+        stop(folder)
+    record(opened=time.time())
+
+
+if __name__ == "__main__":
+    try:
+        open_copy(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]))
+    except Failed as error:
+        sys.exit(str(error))

@@ -1,0 +1,80 @@
+"""A copy of a database beside production: for people to look into, or for a partial restore."""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from holdfast.host import records
+from holdfast.host.restored_copies import RestoredCopy, run
+
+from .engine import DATABASES, FOLDER, SPOOL, settings
+from .listing import list_repositories
+
+TOOL = "/usr/local/lib/holdfast/pgbackrest-tool"
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """``program`` runs and reads a copy of it. It is on so many ``hosts``. ``questions``: the user's checks."""
+
+    program: str
+    hosts: int
+    questions: dict[str, str]
+
+
+def databases() -> dict[str, Database]:
+    """Return the databases of this host, by stanza."""
+    return records.read(dict[str, Database], FOLDER / "copies.json")
+
+
+def copy_of(stanza: str, purpose: str) -> RestoredCopy:
+    """Return the copy of a database for a purpose, which is on the disk of the database itself."""
+
+    def stop(folder: Path) -> None:
+        if (folder / "PG_VERSION").exists():
+            run(databases()[stanza].program, "stop", str(folder))
+
+    return RestoredCopy(Path(f"{settings(DATABASES)[stanza]['pg1-path']}-{purpose}"), as_owner, stop)
+
+
+def as_owner(*argv: str) -> str:
+    """Run a command as the user of the databases. Raises Failed."""
+    return run(*(() if os.getuid() else ("runuser", "-u", (FOLDER / "tls").owner(), "--")), *argv)
+
+
+def restore_into(folder: Path, stanza: str, *target: str) -> None:
+    """Restore a backup, in a process that becomes the user of the databases. Raises Failed."""
+    run(TOOL, "restore", str(folder), *target, "--database", stanza)
+
+
+def backup_bytes(stanza: str) -> int:
+    """Return the largest size that the newest backup of a database has in any repository that answers."""
+    newest = (each.backups[-1] for each in list_repositories() if each.stanza == stanza and each.backups)
+    return max((int(each["info"]["size"]) for each in newest), default=0)
+
+
+def open_copy(stanza: str, target: tuple[str, ...]) -> None:
+    """Restore a copy, and leave it running. Raises Failed."""
+    copy = copy_of(stanza, "copy")
+    server = (databases()[stanza].program, "start", str(copy.folder))
+    properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
+    with copy.opening(backup_bytes(stanza), unit_of(stanza), server, *properties) as folder:
+        restore_into(folder, stanza, *target)
+
+
+def close_copy(stanza: str) -> None:
+    """Stop and remove the open copy, if there is one. Raises Failed."""
+    copy_of(stanza, "copy").close(unit_of(stanza))
+
+
+def unit_of(stanza: str) -> str:
+    """Return the unit of an open copy."""
+    return f"pgbackrest-copy-{stanza}.service"
+
+
+def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
+    """Load a part of a copy into the running database. ``part``: as its program takes it. Raises Failed."""
+    with copy_of(stanza, "part").temporary(backup_bytes(stanza)) as folder:
+        restore_into(folder, stanza, *target)
+        print(run(databases()[stanza].program, "give", str(folder), *part))
+    as_owner("touch", str(SPOOL / f"{stanza}.given"))

@@ -1,0 +1,209 @@
+"""restic on a repository: running it, initialising and unlocking the repository, and listing its snapshots."""
+
+import json
+import os
+import re
+import socket
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from holdfast.host import commands
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.waiting import polls
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+
+from .settings import Repository
+
+ENGINE, KEY, CACHE = "restic", "/etc/restic/key", "/var/cache/restic"
+CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
+# Another host initialises the repository right after its first start.
+INIT_TIMEOUT_S = 60
+# restic's exit codes: there is no repository, somebody has locked it, not all files could be read.
+NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
+# The tag of a backup of what a restore is about to replace.
+UNDO = "undo"
+VANISHED = "no such file or directory"
+# What restic prints after an error that it did not expect: a function, then its place in the source.
+STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
+# A backup waits while old ones are pruned. A restore does not.
+LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
+
+
+class NoRepositoryError(Failed):
+    """The repository is not initialised."""
+
+
+class LockedError(Failed):
+    """Somebody else has locked the repository."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """One snapshot. Either the files of an ``application``; ``undo``: as they were before a restore.
+
+    Or a stream ``of`` a database, called ``name``: ``what`` is "full" or "log", and ``words`` are its other tags.
+    """
+
+    id: str
+    host: str
+    begun: float
+    ended: float
+    paths: tuple[str, ...] = ()
+    data_bytes: int = 0
+    stored_bytes: int = 0
+    application: str = ""
+    undo: bool = False
+    of: str = ""
+    what: str = ""
+    name: str = ""
+    words: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The snapshots in a repository, oldest first, or the ``error`` for which they are unknown."""
+
+    repository: Repository
+    snapshots: Sequence[Snapshot] = ()
+    error: str = ""
+
+
+def run(
+    repository: Repository,
+    *words: str,
+    timeout_s: float = DATA_TIMEOUT_S,
+    by: tuple[str, ...] = (),
+    stdout: commands.Stream = commands.PIPE,
+) -> commands.Result:
+    """Run restic; ``by``: what runs it. Raises Failed without an answer, NoRepositoryError, LockedError."""
+    check_reachable(repository)
+    key = "--insecure-no-password" if repository.sealed else f"--password-file={KEY}"
+    argv = (*by, ENGINE, "--repo", repository.repository, key, f"--cache-dir={CACHE}", *repository.options, *words)
+    secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
+    result = commands.run(argv, timeout_s, env=os.environ | repository.environment | secrets, stdout=stdout)
+    if result.timed_out:
+        raise TimedOut(f"{repository.place} does not answer")
+    if result.exit_code == NO_REPOSITORY:
+        raise NoRepositoryError(f"{repository.place} has no repository yet")
+    if result.exit_code == LOCKED:
+        lines = result.stderr.splitlines()
+        who = next((each.partition("repository is ")[2] for each in lines if "already locked" in each), "locked")
+        raise LockedError(f"{repository.place} is {who}; the lock of a dead process expires within half an hour")
+    return result
+
+
+def restic(repository: Repository, *words: str, timeout_s: float = DATA_TIMEOUT_S, by: tuple[str, ...] = ()) -> str:
+    """Return what restic prints. Raises Failed, NoRepositoryError, LockedError."""
+    return checked(repository, run(repository, *words, timeout_s=timeout_s, by=by))
+
+
+def checked(repository: Repository, result: commands.Result) -> str:
+    """Return what restic has printed. Raises Failed with its last error."""
+    lines = STACK_FRAME.sub("", result.stderr).strip().splitlines()
+    # Files come and go while they are read.
+    errors = [each for each in lines if each.startswith("error: ") and VANISHED not in each]
+    if not result.ok and (result.exit_code != INCOMPLETE or errors):
+        raise Failed(f"{repository.place}: {(errors or lines or [result.failure])[-1]}")
+    return result.stdout
+
+
+def check_reachable(repository: Repository) -> None:
+    """Raise Failed if nothing listens there: restic would retry for a quarter of an hour."""
+    if repository.address:
+        try:
+            socket.create_connection(repository.address, CONNECT_TIMEOUT_S).close()
+        except OSError as error:
+            raise Failed(f"{repository.place} does not answer ({error.strerror or error})") from None
+
+
+def exists(repository: Repository) -> bool:
+    """Tell whether a repository is initialised. Raises Failed if it does not answer, or our key does not open it."""
+    try:
+        restic(repository, "cat", "config", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
+    except NoRepositoryError:
+        return False
+    return True
+
+
+def lock_option(repository: Repository) -> str:
+    """Return how to read a repository now: without a lock if somebody else has it, who may be dead.
+
+    If that one is alive it prunes old backups, never the one that is wanted.
+    """
+    try:
+        restic(repository, SHORT_LOCK_WAIT, "cat", "config")
+    except LockedError:
+        return "--no-lock"
+    return SHORT_LOCK_WAIT
+
+
+def remove_stale_locks(repository: Repository) -> None:
+    """Remove the locks of this host's dead processes, and others' that are half an hour old. Raises Failed.
+
+    restic tests a process of this host by a signal to its number, which may be another program's by now, and end it.
+    So it looks from where no other process is seen, unless another restic is at work here.
+    """
+    alone = () if ENGINE in map(name_of, Path("/proc").glob("[0-9]*/comm")) else ("unshare", "--pid", "--fork")
+    restic(repository, "unlock", timeout_s=QUERY_TIMEOUT_S, by=alone)
+
+
+def name_of(process: Path) -> str:
+    """Return what a process is called; "" when it has ended by now."""
+    try:
+        return process.read_text().strip()
+    except OSError:
+        return ""
+
+
+def prepare(repository: Repository) -> None:
+    """Return when a repository can take a backup. The host that keeps it initialises it. Raises Failed."""
+    for _ in polls(INIT_TIMEOUT_S, 1.0):
+        try:
+            remove_stale_locks(repository)
+        except NoRepositoryError:
+            if not repository.kept:
+                continue
+            restic(repository, "init")
+        return
+    raise NoRepositoryError(f"{repository.place} has no repository yet")
+
+
+def snapshots(repository: Repository) -> list[Snapshot]:
+    """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
+    try:
+        found = json.loads(restic(repository, "snapshots", "--json", "--no-lock", timeout_s=QUERY_TIMEOUT_S)) or []
+    except NoRepositoryError:
+        return []
+    ours = (snapshot_of(each) for each in found if each.get("tags") and each.get("summary"))
+    return sorted(ours, key=lambda each: each.begun)
+
+
+def snapshot_of(found: dict[str, Any]) -> Snapshot:
+    """Return a snapshot from restic's JSON."""
+    summary, tags, paths = found["summary"], found["tags"], tuple(found["paths"])
+    begun, ended = (datetime.fromisoformat(each).timestamp() for each in (found["time"], summary["backup_end"]))
+    sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
+    snapshot = Snapshot(found["short_id"], found["hostname"], begun, ended, paths, *sizes)
+    if "=" not in tags[0]:
+        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:])
+    words = dict(tag.partition("=")[::2] for tag in tags)
+    return replace(
+        snapshot, of=words.pop("of", ""), what=words.pop("what", ""), name=paths[0].lstrip("/"), words=words
+    )
+
+
+def listings(repositories: Sequence[Repository]) -> list[Listing]:
+    """Return what every repository has, asked in parallel: a dead one takes its time."""
+
+    def listing(repository: Repository) -> Listing:
+        try:
+            return Listing(repository, snapshots(repository))
+        except Failed as error:
+            return Listing(repository, error=str(error))
+
+    with ThreadPoolExecutor(max(len(repositories), 1)) as pool:
+        return list(pool.map(listing, repositories))

@@ -1,0 +1,52 @@
+"""What the design tells this host: its repositories, and the folders of its applications."""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from holdfast.host import records
+
+SETTINGS = Path("/etc/restic/files.json")
+
+
+@dataclass(frozen=True, slots=True)
+class Repository:
+    """``place``: its name for people; ``repository``: for restic, with ``options``, ``environment`` and ``secrets``.
+
+    ``secrets``: variable → file with its value. ``address``: where it listens. ``here``: it is on this host's disk.
+    ``kept``: this host creates, prunes and verifies it. ``state``: the repository beside it for the cluster's state,
+    which is ``sealed`` already and so has no password.
+    """
+
+    place: str
+    repository: str
+    kept: bool = False
+    here: bool = False
+    address: tuple[str, int] | None = None
+    options: tuple[str, ...] = ()
+    environment: dict[str, str] = field(default_factory=dict)
+    secrets: dict[str, str] = field(default_factory=dict)
+    state: str = ""
+    sealed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Application:
+    """The folders that are backed up, and the user who owns them."""
+
+    folders: tuple[str, ...]
+    user: str
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """``days``: the retention."""
+
+    host: str
+    days: int
+    places: tuple[Repository, ...]
+    applications: dict[str, Application]
+
+
+def settings() -> Settings:
+    """Read the settings. Raises OSError, Malformed."""
+    return records.read(Settings, SETTINGS)

@@ -1,0 +1,93 @@
+"""A backup restored beside the running database: for a restore test, a partial restore, or a person to look into.
+
+It needs room, and it is removed again whatever fails. An engine says how a copy is restored, started and stopped.
+"""
+
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from holdfast.host import commands
+from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
+
+# Room beyond the size of the backup, for the WAL or binlog that is replayed.
+SPARE_BYTES = 1 << 30
+# A copy that was opened for a person ends by itself.
+OPEN_FOR_S = WEEK_S
+# Production comes first.
+LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
+STOP_TIMEOUT_S = 3600.0
+
+
+def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
+    """Return what a command prints. Raises Failed with its last lines only: our own programs end with a sentence."""
+    # Another user may not be allowed into our working directory.
+    result = commands.run(argv, timeout_s, cwd="/")
+    if not result.ok:
+        raise Failed(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
+    return result.stdout.strip()
+
+
+def require_room(folder: Path, backup_bytes: int) -> None:
+    """Raise Failed unless a backup fits into a folder."""
+    needed, free = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
+    if free < needed:
+        raise Failed(f"no room for a copy: {needed / 1e9:.1f} GB are needed, {free / 1e9:.1f} GB are free")
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredCopy:
+    """One copy. All methods raise Failed.
+
+    ``as_owner`` runs a command as the database's user: root does nothing by name in that user's folders.
+    ``stop`` ends the server that runs in a folder, if one does.
+    """
+
+    folder: Path
+    as_owner: Callable[..., str]
+    stop: Callable[[Path], None]
+
+    def remove(self) -> None:
+        """Stop and remove the copy, or what an interrupted run has left of it."""
+        self.stop(self.folder)
+        self.as_owner("rm", "-rf", "--", str(self.folder))
+
+    @contextmanager
+    def restoring(self, backup_bytes: int) -> Iterator[Path]:
+        """Yield the folder, empty and with room for a backup. The copy stays only if the block succeeds."""
+        self.remove()
+        self.as_owner("mkdir", "--parents", "--mode=700", str(self.folder))
+        try:
+            require_room(self.folder, backup_bytes)
+            yield self.folder
+        except BaseException:
+            # The first error is the one to report.
+            with suppress(Failed):
+                self.remove()
+            raise
+
+    @contextmanager
+    def temporary(self, backup_bytes: int) -> Iterator[Path]:
+        """Yield the folder as `restoring` does, and remove the copy after the block."""
+        with self.restoring(backup_bytes) as folder:
+            yield folder
+        self.remove()
+
+    @contextmanager
+    def opening(self, backup_bytes: int, unit: str, server: Sequence[str], *properties: str) -> Iterator[Path]:
+        """Yield the folder as `restoring` does; then run ``server`` in a unit that removes the copy when it ends."""
+        self.close(unit)
+        with self.restoring(backup_bytes) as folder:
+            yield folder
+            end = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
+            options = (f"--property={each}" for each in (*LIMITS, *end, *properties))
+            run("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, *server)
+        print("the copy runs")
+
+    def close(self, unit: str) -> None:
+        """Stop the unit of an open copy, if there is one, and remove the copy."""
+        commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
+        self.remove()

@@ -1,0 +1,50 @@
+"""When backups, their retries and restore tests are due, for every engine. Times are seconds since 1970."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+HOUR_S = 3600.0
+DAY_S = 24 * HOUR_S
+WEEK_S = 7 * DAY_S
+# For commands whose run time grows with the data: a day for each terabyte.
+DATA_TIMEOUT_S = 7 * DAY_S
+# A failed backup waits this many times as long as it ran, so retries take a tenth of the host's time at most.
+RETRY_FACTOR = 10
+MIN_RETRY_S, MAX_RETRY_S = 60.0, DAY_S
+# The weekly restore test begins this many hours after the daily backup.
+RESTORE_TEST_DELAY_H = 2
+WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
+
+
+def last_scheduled(now: float, schedule: str) -> float:
+    """Return when the daily backup was last scheduled to begin. ``schedule``: HH:MM in UTC."""
+    hour, minute = map(int, schedule.split(":"))
+    today = datetime.fromtimestamp(now, UTC).replace(hour=hour, minute=minute, second=0, microsecond=0).timestamp()
+    return today if today <= now else today - DAY_S
+
+
+def is_backup_due(now: float, schedule: str, newest_begun: float) -> bool:
+    """Tell whether no backup has begun since the last scheduled time. ``newest_begun``: 0 if there is none."""
+    return newest_begun < last_scheduled(now, schedule)
+
+
+def is_due(now: float, last: float, period_s: float) -> bool:
+    """Tell whether a periodic job is due. It may be a little early: else a timer's jitter would skip a whole turn."""
+    return now - last > period_s - min(period_s / 6, HOUR_S)
+
+
+def retry_at(begun: float, failed: float) -> float:
+    """Return when a failed backup may be retried. An operator's own command never waits for that."""
+    return failed + min(max(RETRY_FACTOR * (failed - begun), MIN_RETRY_S), MAX_RETRY_S)
+
+
+def restore_test_calendar(schedule: str, hosts: Sequence[str], host: str) -> str:
+    """Return the ``OnCalendar`` of a host's weekly restore test. The hosts' nights are spread over the week."""
+    hour, _, minute = schedule.partition(":")
+    day = WEEKDAYS[hosts.index(host) * len(WEEKDAYS) // len(hosts)]
+    return f"{day} {(int(hour) + RESTORE_TEST_DELAY_H) % 24:02d}:{minute} UTC"
+
+
+def utc(seconds: float) -> str:
+    """Return a time as messages show it."""
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S} UTC"

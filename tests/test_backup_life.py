@@ -1,0 +1,234 @@
+"""The life of a backup that all engines share: due, retry, restore test, a copy beside, and what `status` says."""
+
+import json
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from holdfast.components.galera.readings import read_archive
+from holdfast.components.galera.service import archive, archive_progress
+from holdfast.components.galera.service.archive_progress import Archived, BackupRun, Progress
+from holdfast.components.galera.service.state import MemberState
+from holdfast.components.pgbackrest.readings import read_backup
+from holdfast.components.pgbackrest.service import backups
+from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service.progress import Progress as FilesProgress
+from holdfast.host import commands, records, restore_tests, restored_copies
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next
+from holdfast.host.restored_copies import RestoredCopy
+from holdfast.model import backup_status as status
+from holdfast.model.backup_schedule import DAY_S, HOUR_S, WEEK_S, is_backup_due, is_due, retry_at
+from holdfast.model.probes import Output, State
+from holdfast.model.warnings import Code
+
+NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
+
+
+def fail(*_: object, **__: object) -> str:
+    raise Failed("the disk is full")
+
+
+# Due, and retry
+
+
+@pytest.mark.parametrize(
+    ("schedule", "age_s", "due"),
+    [
+        ("02:30", NOON, True),
+        ("02:30", 9 * HOUR_S, False),
+        ("02:30", 10 * HOUR_S, True),
+        ("14:00", 21 * HOUR_S, False),
+    ],
+    ids=["never", "after today's time", "before it", "today's time has not come"],
+)
+def test_a_backup_is_due_unless_one_began_since_its_time(schedule: str, age_s: float, due: bool) -> None:
+    assert is_backup_due(NOON, schedule, NOON - age_s) is due
+
+
+@pytest.mark.parametrize("period_s", [HOUR_S, DAY_S, WEEK_S])
+def test_a_timer_that_is_a_minute_early_skips_no_turn(period_s: float) -> None:
+    assert is_due(NOON, NOON - period_s + 60, period_s)
+    assert not is_due(NOON, NOON - period_s / 2, period_s)
+
+
+@pytest.mark.parametrize(("took_s", "pause_s"), [(1, 60), (100, 1000), (5 * HOUR_S, DAY_S)])
+def test_a_failed_backup_waits_ten_times_as_long_as_it_ran_within_bounds(took_s: float, pause_s: float) -> None:
+    assert retry_at(NOON - took_s, NOON) == NOON + pause_s
+
+
+def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backups, "info", lambda *_: [])
+    monkeypatch.setattr(backups, "back_up", fail)
+    first = backups.back_up_if_due("shop", 1, "02:30", backups.Progress(newest=5))
+    assert (first.why, first.newest, first.again > time.time()) == ("the disk is full", 5, True)
+    assert backups.back_up_if_due("shop", 1, "02:30", first) is first
+    assert backups.back_up_if_due("shop", 1, "02:30", replace(first, again=1)).again > time.time()
+
+
+def test_mariadb_retries_after_the_pause_and_not_before() -> None:
+    known = Progress(places={"b": Archived()}, backup=BackupRun(NOON - 100, 100, {"b": "the disk is full"}))
+    assert [archive.due_repositories(NOON + each, "02:30", known) for each in (999, 1001)] == [[], ["b"]]
+
+
+@pytest.fixture
+def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """The facts of a member that serves, with two empty repositories; ``uploads`` names those that got something."""
+    facts = SimpleNamespace(own="a", places=["b", "c"], schedule="02:30", uploads=[])
+    for module in (archive, archive_progress):
+        monkeypatch.setattr(module, "FOLDER", tmp_path)
+    monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "replica", cluster="one"))
+    monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.Binlog("", "binlog.1", 0, 9, 0)])
+    monkeypatch.setattr(archive, "upload", lambda _facts, repository, *_: facts.uploads.append(repository))
+    return facts
+
+
+def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb: Any) -> None:
+    archive_progress.record(places={"b": Archived(), "c": Archived()})
+    archive.main(mariadb, "run")
+    after = archive_progress.progress()
+    archive.main(mariadb, "due")
+    assert (mariadb.uploads, archive_progress.progress()) == (["b", "c"], after)
+
+
+def test_no_backup_is_claimed_when_the_only_one_that_was_due_fails(
+    mariadb: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    archive_progress.record(places={"b": Archived(), "c": Archived(backup=time.time())})
+    monkeypatch.setattr(archive, "upload", fail)
+    assert archive.back_up(mariadb, only_due=True) == {"b": "the disk is full"}
+    assert not archive_progress.progress().newest_backup
+
+
+def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(archive, "read_catalog", lambda _: ((), {"c": "c does not answer"}))
+    archive_progress.record(places={"c": Archived(why="c does not answer", since=NOON)})
+    known = Progress(places=archive.archive_binlogs(mariadb, "one"))
+    found = read_archive(Output(0, records.text({"now": NOON + status.ARCHIVE_LAG_S + 1, "note": known})))
+    said = "the binlog has not reached the repository on c since 2026-12-18 12:00 UTC: c does not answer"
+    assert found.warnings == {Code.ARCHIVING_FAILING: said}
+
+
+# Restore tests
+
+
+def test_repositories_take_turns_and_a_failure_keeps_the_last_success() -> None:
+    first = run_next(["1", "2"], {"1": RestoreTest(at=5, proven=5)}, lambda name: f"{name} was read")
+    assert (first["1"].at, first["2"].proven, first["2"].words) == (5, first["2"].at, "2 was read in 0 s")
+    second = run_next(["1", "2"], first, fail)
+    assert (second["1"].why, second["1"].proven, second["2"]) == ("the disk is full", 5, first["2"])
+
+
+def test_finding_no_backup_is_a_failure_until_one_is_tested() -> None:
+    none = run_next([], {}, fail)
+    assert none[NO_REPOSITORY].why
+    assert list(run_next(["1"], none, str)) == ["1"]
+
+
+def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
+    old = ("old", RestoreTest(5, "it was damaged"))
+    with pytest.raises(Failed, match="no backup was tested: see journalctl -u unit"):
+        restore_tests.run_now("unit", lambda: [("old", RestoreTest(5, proven=5))])
+    assert restore_tests.run_now("unit", lambda: [old, ("new", RestoreTest(time.time(), words="all read"))])
+    assert capsys.readouterr().out == "new: all read\n"
+    assert not restore_tests.run_now("unit", lambda: [("new", RestoreTest(time.time(), "it is damaged"))])
+
+
+# A copy beside the database
+
+
+@pytest.fixture
+def copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RestoredCopy:
+    """A copy of which an interrupted run has left something."""
+    monkeypatch.setattr(restored_copies, "SPARE_BYTES", 0)
+    (tmp_path / "copy/left").mkdir(parents=True)
+    return RestoredCopy(tmp_path / "copy", restored_copies.run, lambda _: None)
+
+
+def test_a_copy_begins_empty_and_stays_only_if_it_is_meant_to(copy: RestoredCopy) -> None:
+    with copy.restoring(1) as folder:
+        assert (list(folder.iterdir()), folder.stat().st_mode & 0o777) == ([], 0o700)
+    assert folder.exists()
+    with copy.temporary(1):
+        pass
+    assert not folder.exists()
+
+
+def test_nothing_is_restored_without_room(copy: RestoredCopy) -> None:
+    with pytest.raises(Failed, match="no room for a copy"), copy.restoring(10**18):
+        pytest.fail("it would fill the disk of the database")
+    assert not copy.folder.exists()
+
+
+def test_a_failed_restore_is_removed_and_its_own_error_is_reported(copy: RestoredCopy) -> None:
+    with pytest.raises(Failed, match="full"), copy.restoring(1):
+        fail()
+    assert not copy.folder.exists()
+
+    def stop(folder: Path) -> None:
+        if folder.exists():
+            raise Failed("the server does not stop")
+
+    stuck = replace(copy, stop=stop)
+    with pytest.raises(Failed, match="full"), stuck.temporary(1):
+        fail()
+    assert copy.folder.exists(), "files are not removed under a server that still runs"
+
+
+@pytest.mark.parametrize("starts", [True, False])
+def test_an_open_copy_ends_by_itself_and_one_that_does_not_start_is_removed(
+    copy: RestoredCopy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, starts: bool
+) -> None:
+    for name in ("systemctl", "systemd-run"):
+        (tmp_path / name).write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/calls\nexit {int(not starts)}\n')
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    try:
+        with copy.opening(1, "copy.service", ("server",)):
+            pass
+    except Failed:
+        assert not starts
+    stop, start = (tmp_path / "calls").read_text().splitlines()
+    assert (stop, copy.folder.exists()) == ("stop copy.service", starts)
+    assert start.endswith(f"RuntimeMaxSec=604800 --property=ExecStopPost=/bin/rm -rf {copy.folder} server")
+
+
+# Status
+
+
+def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
+    tests = {"b": RestoreTest(NOON, "a page is damaged", 5)}
+    postgres = read_backup(Output(0, f"proofs notes={records.text({'shop': tests})}\nclock now={NOON:.0f}"), {})
+    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(proofs=tests)})))
+    said = "failed its restore test at 2026-12-18 12:00 UTC: a page is damaged"
+    assert postgres.reason == f"the backup of shop {said}"
+    assert mariadb.warnings == {Code.RESTORE_TEST_FAILED: f"the backup on b {said}"}
+    assert postgres.facts == mariadb.facts == {"proven": "5"}
+
+
+def test_what_never_happened_is_not_late() -> None:
+    mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(places={"b": Archived()})})))
+    files = read_files(Output(0, records.text({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
+    assert (mariadb.warnings, mariadb.facts, files.state) == ({}, {}, State.OK)
+
+
+def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
+    known = Progress(NOON - HOUR_S, {"b": Archived(backup=NOON - 2 * DAY_S)})
+    found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
+    assert set(found.warnings) == {Code.BACKUP_TIMER_STALLED, Code.BACKUP_OVERDUE}
+
+
+def test_the_records_of_the_last_version_are_read() -> None:
+    sample = Path(archive.__file__).parents[1] / "samples/archive-well.json"
+    found = records.load(Progress, json.loads(json.loads(sample.read_text())["stdout"])["note"])
+    assert (found.places["a"].reach, found.proofs["a"].why, found.backup.wrong) == (22, "", {})
+    old = '{"at": 7.5, "kept": {"postgres 2": {"why": "", "newest": 0, "again": 6.1}}}'
+    assert records.parse(backups.Upkeep, old).kept == {"postgres 2": backups.Progress(again=6.1)}
