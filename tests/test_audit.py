@@ -16,8 +16,7 @@ from holdfast.audit.tracker import Hole, read_exploited, read_holes
 from holdfast.audit.versions import order_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
-from holdfast.views.audit import audit_lines, audit_markdown
-from holdfast.views.audit_page import audit_page
+from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import page
 from house import ROOT
 from test_views import shown

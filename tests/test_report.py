@@ -19,7 +19,7 @@ from effort import tries
 from holdfast.drills.record import CheckResult, DrillRecord, Proof, Verdict
 from holdfast.drills.record_json import as_json
 from holdfast.views.report import html, junit, markdown, matrix, summary
-from holdfast.views.report.figures import amount, claim, duration, headline, loss, worst_promises
+from holdfast.views.report.outcomes import amount, claim, duration, headline, loss, worst_promises
 from proofs import EMPTY, PROOFS, failed_vip, kept, nasty, power_off, proof, split, vacuous
 
 

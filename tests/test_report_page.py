@@ -79,6 +79,11 @@ def test_hostile_words_stay_words_on_the_page() -> None:
     page.encode()
 
 
+def test_markdown_in_a_server_s_words_is_not_rendered() -> None:
+    words = "Ran __init__ of `x` with *all* [a](b) and a_b_c"
+    assert f"<p>{words}.</p>" in html(replace(proof(), drills=(replace(power_off(), reason=words),)))
+
+
 def test_every_picture_is_described_and_has_a_table() -> None:
     read = Reader(html(proof()))
     plots = read.values("aria-labelledby")

@@ -25,8 +25,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import UnreachableError
 from holdfast.runner.fleet import connect_all
 from holdfast.runner.runs import RESULTS, past_runs, read_json, recorded
-from holdfast.views.audit import audit_lines, audit_markdown
-from holdfast.views.audit_page import audit_page
+from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 
 RESULT = RESULTS["audit"]
 

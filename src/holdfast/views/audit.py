@@ -1,4 +1,4 @@
-"""An audit for a terminal, and as Markdown for whoever has to judge the cluster."""
+"""An audit for a terminal, and as a report in Markdown and HTML for whoever has to judge the cluster."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -6,7 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from rich.console import RenderableType
 
 from holdfast.audit.result import Audit, AuditFinding, Severity
+from holdfast.drills.record import Verdict
 from holdfast.views.page import BLANK, Line, Page, say
+from holdfast.views.report.document import banner, document, rendered
 from holdfast.views.report.markdown import bullets, plain, table
 from holdfast.views.symbols import REMARK, SEVERITIES, Look
 from holdfast.views.text import capital, clean, counted, listed
@@ -19,6 +21,8 @@ LOOKS = {
     Severity.LOW: REMARK,
 }
 CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
+# The page has the signs and colours of the report of drills.
+_SIGNS = {"critical": Verdict.BROKEN, "high": Verdict.BROKEN, "medium": Verdict.UNKNOWN, "low": Verdict.KEPT}
 MEANINGS = (
     ("critical", "attackers are known to use it: mend it today"),
     ("high", "a stranger, or any service of a server that is taken over, can use it: mend it this week"),
@@ -75,7 +79,19 @@ def day(iso: str) -> str:
 
 def audit_markdown(audit: Audit) -> str:
     """Return the whole report. What servers said stands in it as text, and as nothing else."""
-    blocks = [
+    return "\n\n".join(_blocks(audit)) + "\n"
+
+
+def audit_page(audit: Audit) -> str:
+    """Return the report as one self-contained page."""
+    worst = _SIGNS[audit.findings[0].severity.word] if audit.findings else Verdict.KEPT
+    verdict = Verdict.UNKNOWN if audit.unknown and worst is Verdict.KEPT else worst
+    title, outcome, *rest = _blocks(audit)
+    return document(f"{audit.cluster}: {headline(audit)}", banner(verdict, (title, outcome)) + rendered(rest, _SIGNS))
+
+
+def _blocks(audit: Audit) -> list[str]:
+    return [
         f"# {plain(audit.cluster)}: security audit of {day(audit.at)} UTC",
         f"**{capital(headline(audit))}.**",
         f"Made by Holdfast {audit.holdfast}, against the design {audit.digest[:12]}.",
@@ -93,7 +109,6 @@ def audit_markdown(audit: Audit) -> str:
         "## What the severities mean",
         table(("severity", "meaning"), MEANINGS),
     ]
-    return "\n\n".join(block for block in blocks if block) + "\n"
 
 
 def _findings(findings: Iterable[AuditFinding]) -> str:
@@ -104,8 +119,8 @@ def _findings(findings: Iterable[AuditFinding]) -> str:
 def _since(audit: Audit) -> Sequence[str]:
     if not audit.former:
         return ()
-    lines = [f"new: {plain(each.what)} ({where(each.hosts)})" for each in audit.new]
-    lines += [f"gone: {plain(each.what)} ({where(each.hosts)})" for each in audit.gone]
+    lines = [f"new: {plain(each.what)} ({plain(where(each.hosts))})" for each in audit.new]
+    lines += [f"gone: {plain(each.what)} ({plain(where(each.hosts))})" for each in audit.gone]
     return f"## What changed since {day(audit.former)} UTC", bullets(lines) or "Nothing."
 
 

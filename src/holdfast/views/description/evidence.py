@@ -8,7 +8,7 @@ from holdfast.audit.result import Severity
 from holdfast.design.planning.units import amount, rounded
 from holdfast.drills.record import Verdict
 from holdfast.views.description.subject import Record, Subject
-from holdfast.views.report import figures
+from holdfast.views.report import outcomes
 from holdfast.views.report.markdown import plain, table
 from holdfast.views.text import capital, counted, joined
 
@@ -115,7 +115,7 @@ def _gap_s(drill: Any) -> float:
 
 
 def _drill_words(drill: Any) -> str:
-    words = [f"Longest interruption {figures.duration(_gap_s(drill))}"] if _gap_s(drill) else []
+    words = [f"Longest interruption {outcomes.duration(_gap_s(drill))}"] if _gap_s(drill) else []
     words += [f"writes: {each['measured']}" for each in drill["promises"] if each["target"] == "0 lost"]
     return "; ".join((*words, *([drill["reason"]] if drill["verdict"] != Verdict.KEPT else [])))
 

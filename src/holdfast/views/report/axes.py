@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord
 from holdfast.views.layout import Box
-from holdfast.views.report.figures import at
+from holdfast.views.report.outcomes import at
 from holdfast.views.xmltext import group, rect, tag, text
 
 WIDTH = 1000.0

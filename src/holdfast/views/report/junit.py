@@ -7,7 +7,7 @@ must not look like one that held. A fault that cannot be injected here is skippe
 from collections.abc import Iterable, Mapping
 
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
-from holdfast.views.report.figures import claim, duration, healed, loss, tally, whom
+from holdfast.views.report.outcomes import claim, duration, healed, loss, tally, whom
 from holdfast.views.xmltext import tag, xml
 
 

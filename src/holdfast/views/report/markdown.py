@@ -1,11 +1,11 @@
 """A proof as Markdown: what goes into a repository, a ticket or a mail."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 
 from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Proof
-from holdfast.views.report.figures import (
+from holdfast.views.report.outcomes import (
     at,
     claim,
     day,
@@ -15,7 +15,6 @@ from holdfast.views.report.figures import (
     headline,
     healed,
     loss,
-    moments,
     number,
     old_side,
     path_names,
@@ -28,28 +27,25 @@ from holdfast.views.report.figures import (
 )
 from holdfast.views.text import capital, clean, counted
 
-# What would be a link, an emphasis, a tag, a cell's end or an entity. Underscores stay: names have them.
 WIDTH = 120
-_SPECIAL = re.compile(r"([\\`*\[\]<>|&~$])")
+# What would open a link, an emphasis, a tag or an entity, or end a cell. An underscore inside a name opens nothing.
+_SPECIAL = re.compile(r"([\\`*\[\]<>|&~$]|(?<![^\W_])_)")
+_TERMS = (
+    ("kept", "there is evidence of the fault, and every promise held during it and afterwards"),
+    ("broken", "at least one promise did not hold"),
+    ("unknown", "too little was observed to judge: it counts neither as kept nor as broken"),
+    ("gap", "the longest time between two successes, as seen by a client outside the cluster"),
+    ("in doubt", "no answer said whether the write took effect; neither outcome is a loss"),
+    ("p99", "99 % of acknowledged operations took at most this long, counted from their scheduled start"),
+)
 
 
 def markdown(proof: Proof) -> str:
-    """Return the whole report."""
-    blocks = [
-        f"# {plain(proof.cluster)}: {headline(proof)}",
-        f"**{capital(claim(proof))}.**",
-        _head(proof),
-        "## To repeat it",
-        code(proof.repeat),
-        "## Promises, and the worst measured of each",
-        _promises(proof),
-        "## All drills",
-        _matrix(proof),
-        *(block for index, drill in enumerate(proof.drills, 1) for block in _drill(index, drill)),
-        *_unsupported(proof),
-        *_limits(proof),
-    ]
-    return "\n\n".join(block for block in blocks if block) + "\n"
+    """Return the whole report. `html.py` renders the same parts, with pictures between them."""
+    blocks = [*title(proof), *overview(proof)]
+    for index, drill in enumerate(proof.drills, 1):
+        blocks += [*drill_summary(index, drill), events(drill), *drill_details(drill)]
+    return "\n\n".join(filter(None, [*blocks, *closing(proof)])) + "\n"
 
 
 def plain(words: str) -> str:
@@ -114,8 +110,18 @@ def _fold(line: str) -> str:
     return "\n".join(lines).replace("\0", " ")
 
 
-def _head(proof: Proof) -> str:
-    return table(("what", "which"), [(what, which) for what, which in setting(proof).items() if which])
+def title(proof: Proof) -> Iterator[str]:
+    """Yield the blocks that give the outcome of all drills."""
+    yield f"# {plain(proof.cluster)}: {headline(proof)}"
+    yield f"**{capital(claim(proof))}.**"
+
+
+def overview(proof: Proof) -> Iterator[str]:
+    """Yield the blocks that compare all drills."""
+    yield "## Promises, and the worst result of each"
+    yield _promises(proof)
+    yield "## All drills"
+    yield _matrix(proof)
 
 
 def _promises(proof: Proof) -> str:
@@ -135,7 +141,7 @@ def _promises(proof: Proof) -> str:
 
 def _matrix(proof: Proof) -> str:
     names = path_names(proof.drills)
-    head = ("drill", "verdict", *(f"gap: {plain(name)}" for name in names), "lost", "whole again")
+    head = ("drill", "verdict", *(f"gap: {plain(name)}" for name in names), "lost", "healthy after")
     rows = (
         (
             drill.title,
@@ -149,18 +155,22 @@ def _matrix(proof: Proof) -> str:
     return table(head, rows, 2)
 
 
-def _drill(index: int, drill: DrillRecord) -> Iterable[str]:
+def drill_summary(index: int, drill: DrillRecord) -> Iterator[str]:
+    """Yield the heading of a drill, then the blocks that say why it got its verdict and what was done."""
     yield f"## {index}. {plain(drill.title)}: {drill.verdict.value}"
     yield f"{plain(capital(drill.reason))}."
     yield f"Diagnosis: {plain(drill.diagnosis)}" if drill.diagnosis else ""
     yield bullets(map(_injected, drill.faults))
+
+
+def drill_details(drill: DrillRecord) -> Iterator[str]:
+    """Yield the blocks with what was measured in a drill."""
     yield table(
         ("promise", "target", "measured", "verdict"),
         ((each.sentence, each.target, each.measured, each.verdict.value) for each in drill.promises),
     )
     yield _paths(drill.paths)
     yield bullets(_after(drill))
-    yield _moments(drill)
     yield _checks(drill.checks)
     yield code(drill.repeat)
 
@@ -204,12 +214,13 @@ def _after(drill: DrillRecord) -> Iterable[str]:
     yield f"Begun {plain(day(drill.begun))}, {duration(drill.length_s)} long, seed {drill.seed}."
 
 
-def _moments(drill: DrillRecord) -> str:
+def events(drill: DrillRecord) -> str:
+    """Return the table of what happened when."""
     rows = (
         (at(each.at_s), each.kind, happened(each), "" if each.until_s is None else at(each.until_s))
-        for each in moments(drill, "role", "alarm", "violation", "milestone", "maintenance")
+        for each in sorted(drill.moments, key=lambda each: each.at_s)
     )
-    return table(("when", "what", "", "until"), rows)
+    return table(("when", "kind", "what", "until"), rows)
 
 
 def _checks(checks: Sequence[CheckResult]) -> str:
@@ -221,14 +232,18 @@ def _found(each: CheckResult) -> str:
     return f"{each.text} (for example {', '.join(each.examples)})" if each.examples else each.text
 
 
-def _unsupported(proof: Proof) -> Iterable[str]:
+def closing(proof: Proof) -> Iterator[str]:
+    """Yield the blocks that say what was not tried, and how to repeat and to read the report."""
     if proof.unsupported:
         yield f"## Not tried: {counted(len(proof.unsupported), 'fault')} unsupported here"
         rows = ((each.name, " ".join(each.codes), unaimed(each), each.reason) for each in proof.unsupported)
         yield table(("fault", "catalogue", "what it does", "why not"), rows)
-
-
-def _limits(proof: Proof) -> Iterable[str]:
     if proof.limits:
         yield "## Limits"
         yield bullets(map(plain, proof.limits))
+    yield "## What was tested, and how to repeat it"
+    yield table(("setting", "value"), (each for each in setting(proof).items() if each[1]))
+    yield code(proof.repeat)
+    yield "## How to read this"
+    yield table(("term", "meaning"), _TERMS)
+    yield "Drills can show that a cluster has faults, never that it has none."

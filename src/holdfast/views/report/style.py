@@ -25,87 +25,47 @@ _SANS = "Inter,system-ui,-apple-system,'Segoe UI',Roboto,'DejaVu Sans',sans-seri
 
 _PAGE = f"""
 *{{box-sizing:border-box}}
-html{{-webkit-text-size-adjust:100%;scroll-behavior:smooth;scroll-padding-top:16px}}
+html{{-webkit-text-size-adjust:100%}}
 body{{margin:0;background:var(--page);color:var(--text);font:15px/1.55 {_SANS};font-variant-numeric:tabular-nums}}
-main,header,footer{{max-width:1080px;margin:0 auto;padding:0 24px}}
-header{{padding-top:40px}}
+main{{max-width:1080px;margin:0 auto;padding:32px 24px 60px}}
 a{{color:var(--accent);text-underline-offset:3px}}
 h1{{font-size:34px;line-height:1.15;letter-spacing:-.02em;margin:2px 0 6px}}
-h2{{font-size:20px;letter-spacing:-.01em;margin:52px 0 6px}}
+h2{{font-size:20px;letter-spacing:-.01em;margin:44px 0 6px}}
 h3{{font-size:13px;font-weight:600;color:var(--muted);margin:26px 0 8px}}
-p{{margin:6px 0;max-width:74ch}}
-.brand{{font-weight:600;color:var(--muted);font-size:13px;letter-spacing:.02em}}
-.lead,.aside{{color:var(--muted)}}
-.aside{{font-size:13.5px}}
+p{{margin:6px 0}}
+li{{margin:4px 0}}
 code,pre{{font:13px/1.5 {_MONO}}}
 pre{{background:var(--zone);border:1px solid var(--edge);border-radius:8px;padding:10px 14px;margin:8px 0;
 overflow-x:auto;white-space:pre-wrap;overflow-wrap:anywhere}}
-"""
-_GLANCE = """
-.glance{display:flex;gap:22px;align-items:center;margin:24px 0 14px;padding:24px 28px;border-radius:16px;
-background:var(--tint);border:1px solid var(--sign)}
-.glance .big{flex:none;width:58px;height:58px}
-.glance strong{display:block;font-size:25px;line-height:1.25;letter-spacing:-.015em;color:var(--ink)}
-.glance span{display:block;margin-top:4px}
-.tiles{display:grid;grid-template-columns:repeat(auto-fit,minmax(170px,1fr));gap:12px;padding:0;margin:0}
-.tile{background:var(--card);border:1px solid var(--edge);border-radius:12px;padding:14px 18px}
-.tile dt{color:var(--muted);font-size:13px}
-.tile dd{margin:0;font-size:26px;font-weight:650;letter-spacing:-.02em;line-height:1.3}
-.tile small{display:block;color:var(--muted);font-size:12.5px;font-weight:400;letter-spacing:0;line-height:1.4}
-.facts{display:grid;grid-template-columns:max-content 1fr;gap:5px 22px;margin:12px 0;font-size:14px}
-.facts dt{color:var(--muted)}
-.facts dd{margin:0;overflow-wrap:anywhere}
+.sign{{fill:var(--sign);flex:none;width:14px;height:14px}}
+.glance{{display:flex;gap:22px;align-items:center;padding:24px 28px;border-radius:16px;background:var(--tint);
+border:1px solid var(--sign)}}
+.glance .sign{{width:58px;height:58px}}
+.glance h1{{font-size:26px;color:var(--ink)}}
 """
 _TABLES = """
 .wide{overflow-x:auto;margin:10px 0;background:var(--card);border:1px solid var(--edge);border-radius:12px}
 table{border-collapse:collapse;width:100%;font-size:14px}
 th,td{padding:9px 14px;text-align:left;vertical-align:top;border-bottom:1px solid var(--line)}
 tbody tr:last-child>*{border-bottom:0}
-thead th{color:var(--muted);font-weight:600;font-size:12.5px;white-space:nowrap;vertical-align:bottom}
-tbody th{font-weight:600;min-width:13em}
-.num{text-align:right;white-space:nowrap}
-.meter{display:block;height:4px;border-radius:2px;background:var(--line);margin-top:5px;min-width:64px}
-.meter i{display:block;height:4px;border-radius:2px;background:var(--accent)}
-.verdict{display:inline-flex;gap:7px;align-items:center;font-weight:650;color:var(--ink);white-space:nowrap}
-.verdict svg{flex:none}
-.sign{fill:var(--sign)}
-td .aside,th .aside,.list .aside{display:block;font-weight:400;font-size:12.5px}
-.whole{white-space:nowrap}
-.num .aside{white-space:normal}
-.loss{color:var(--bad);font-weight:650}
+th{color:var(--muted);font-weight:600;font-size:12.5px;vertical-align:bottom}
+td[style]{white-space:nowrap}
+.verdict{font-weight:650;color:var(--ink);white-space:nowrap}
+.verdict .sign{margin-right:7px;vertical-align:-2px}
 """
 _DRILLS = """
-.drill{background:var(--card);border:1px solid var(--edge);border-radius:14px;margin:14px 0}
-.drill>summary{display:flex;flex-wrap:wrap;gap:4px 18px;align-items:baseline;padding:16px 22px;cursor:pointer;
-list-style:none;border-radius:14px}
-.drill>summary::-webkit-details-marker{display:none}
-.drill>summary::after{content:"";align-self:center;width:8px;height:8px;border:solid var(--muted);
-border-width:0 2px 2px 0;transform:rotate(45deg);margin-left:4px}
-.drill[open]>summary::after{transform:rotate(225deg)}
-.drill>summary:focus-visible,a:focus-visible,.more>summary:focus-visible{outline:2px solid var(--accent);
-outline-offset:2px}
-.drill>summary h3{flex:1 1 18em;margin:0;font-size:17px;color:var(--text);letter-spacing:-.01em}
-.drill>summary span.aside{white-space:nowrap}
-.inner{padding:0 22px 22px}
-.inner .wide{border-radius:10px}
-.reason{font-size:15.5px;margin:0 0 4px}
-.broken .reason,.unknown .reason{color:var(--ink);font-weight:600}
-.two{display:grid;grid-template-columns:1fr 1fr;gap:0 34px}
-.two>div{min-width:0}
-.list{margin:0;padding-left:18px}
-.list li{margin:3px 0}
-.steps{display:flex;flex-wrap:wrap;gap:8px;list-style:none;margin:0;padding:0}
-.steps li{background:var(--zone);border-radius:8px;padding:5px 12px;font-size:14px}
-.steps b{margin-left:6px}
-.more{margin:6px 0}
-.more>summary{cursor:pointer;color:var(--muted);font-size:13px}
-.keys{display:flex;flex-wrap:wrap;gap:4px 18px;color:var(--muted);font-size:12.5px;margin:6px 0 0;padding:0;
-list-style:none}
+.drill{background:var(--card);border:1px solid var(--edge);border-radius:14px;margin:14px 0;padding:0 22px}
+.drill[open]{padding-bottom:14px}
+summary{cursor:pointer}
+.drill>summary{padding:16px 0}
+.drill>summary h2{display:inline;margin-left:10px;font-size:17px}
+.broken>summary+p,.unknown>summary+p{color:var(--ink);font-weight:600}
+.twin>summary{color:var(--muted);font-size:13px;margin:6px 0}
+.keys{display:flex;flex-wrap:wrap;gap:0 18px;color:var(--muted);font-size:12.5px;margin:0;padding:0;list-style:none}
 .keys li{display:flex;gap:6px;align-items:center}
 .keys .swatch{width:18px;height:10px;border-radius:2px}
-.figure{overflow-x:auto;margin:0}
-.topology{display:block;margin:0 auto;max-width:100%;height:auto}
-footer{padding-top:46px;padding-bottom:60px;color:var(--muted);font-size:13px}
+.figure{overflow-x:auto}
+.topology{display:block;margin:0 auto 44px;max-width:100%;height:auto}
 """
 _PLOTS = """
 .plot{display:block;width:100%;min-width:720px;height:auto;font-size:11.5px}
@@ -138,40 +98,28 @@ _PLOTS = """
 """
 _NARROW = """
 @media (max-width:640px){
-main,header,footer{padding-left:14px;padding-right:14px}
-header{padding-top:22px}
+main{padding:22px 14px}
 h1{font-size:27px}
-h2{margin-top:38px}
 .glance{padding:18px;gap:14px;align-items:flex-start}
-.glance .big{width:38px;height:38px}
-.glance strong{font-size:19px}
-.tiles{grid-template-columns:1fr 1fr;gap:8px}
-.tile{padding:10px 13px}
-.tile dd{font-size:21px}
-.tile:last-child:nth-child(odd){grid-column:1/-1}
-tbody th{min-width:9.5em}
-.facts{grid-template-columns:1fr;gap:0}
-.facts dd{margin-bottom:7px}
-.two{grid-template-columns:1fr}
-.drill>summary{padding:13px 15px}
-.inner{padding:0 15px 15px}
+.glance .sign{width:38px;height:38px}
+.glance h1{font-size:19px}
+.drill{padding:0 15px}
 th,td{padding:8px 10px}
+td:first-child{min-width:9.5em}
 .topology{max-width:none;width:720px}
 }
 @media print{
 @page{margin:14mm}
 body{font-size:10.5pt}
-main,header,footer{max-width:none;padding:0}
-.drill,.tile,.wide,.glance{break-inside:auto}
-.plot,.tile,.glance,tr,pre{break-inside:avoid}
+main{max-width:none;padding:0}
+.plot,.glance,tr,pre{break-inside:avoid}
 h2,h3,.drill>summary{break-after:avoid}
 .plot{min-width:0}
 .wide,.figure{overflow:visible}
-.drill>summary::after,.twin,.meter{display:none}
+.twin{display:none}
 th,td{padding:4px 6px}
 table{font-size:8.5pt}
-thead th,td .aside,th .aside,.list .aside{font-size:7.5pt}
-tbody th{min-width:8em}
+th{font-size:7.5pt}
 *{-webkit-print-color-adjust:exact;print-color-adjust:exact}
 }
 """
@@ -181,7 +129,7 @@ def css() -> str:
     """Return the whole style sheet; paper is always light."""
     dark = f"@media screen and (prefers-color-scheme:dark){{{_colours(DARK)}}}"
     scheme = ":root{color-scheme:light dark}@media print{:root{color-scheme:light}}"
-    return "\n".join((scheme, _colours(LIGHT), dark, _PAGE, _GLANCE, _TABLES, _DRILLS, _PLOTS, _NARROW))
+    return "\n".join((scheme, _colours(LIGHT), dark, _PAGE, _TABLES, _DRILLS, _PLOTS, _NARROW))
 
 
 def _colours(shade: Shade) -> str:

@@ -8,7 +8,7 @@ from rich.text import Text
 from holdfast.drills.check.cache import RULE as CACHE_LOST
 from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Promise, Proof, Verdict
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.report.figures import (
+from holdfast.views.report.outcomes import (
     claim,
     duration,
     gap,

@@ -9,7 +9,7 @@ from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathNumbe
 from holdfast.drills.statistics import Gap
 from holdfast.views.layout import Box
 from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
-from holdfast.views.report.figures import at, duration, happened, moments
+from holdfast.views.report.outcomes import at, duration, happened, moments
 from holdfast.views.text import listed
 from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 

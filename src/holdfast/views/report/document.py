@@ -1,0 +1,48 @@
+"""Markdown as a self-contained HTML page: the reports of drills and audits, and the description of a cluster."""
+
+from collections.abc import Iterable, Mapping
+from itertools import pairwise
+
+from markdown_it import MarkdownIt
+from markdown_it.token import Token
+
+from holdfast.drills.record import Verdict
+from holdfast.views.palette import SIGNS
+from holdfast.views.report.style import STATES, css
+from holdfast.views.xmltext import tag, xml
+
+# Raw HTML stays text: the Markdown holds what servers and users wrote.
+_PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")
+
+
+def document(title: str, body: str, style: str = "", script: str = "") -> str:
+    """Return a whole page that fetches nothing; ``body``: HTML, ``style``: rules beside the common ones."""
+    return (
+        '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
+        '<meta name="viewport" content="width=device-width,initial-scale=1">\n'
+        f'<title>{xml(title)}</title>\n<link rel="icon" href="data:,">\n<style>{css()}{style}</style>\n</head>\n'
+        f"<body>\n<main>\n{body}</main>\n{f'<script>{script}</script>' if script else ''}</body>\n</html>\n"
+    )
+
+
+def rendered(blocks: Iterable[str], verdicts: Mapping[str, Verdict] | None = None) -> str:
+    """Return blocks of Markdown as HTML. A table cell that is a key of ``verdicts`` gets that sign and colour."""
+    tokens = _PARSER.parse("\n\n".join(blocks))
+    for cell, content in pairwise(tokens):
+        if cell.type == "td_open" and verdicts and (verdict := verdicts.get(content.content)):
+            cell.attrSet("class", f"verdict {verdict.value}")
+            content.children = [Token("html_inline", "", 0, content=sign(verdict)), *(content.children or ())]
+    text: str = _PARSER.renderer.render(tokens, _PARSER.options, {})
+    # On a phone a wide table scrolls by itself, not the page.
+    return text.replace("<table>", '<div class="wide"><table>').replace("</table>", "</table></div>")
+
+
+def banner(verdict: Verdict, blocks: Iterable[str]) -> str:
+    """Return the first blocks of a report in the colour of its verdict."""
+    return f'<header class="glance {verdict.value}">{sign(verdict)}<div>{rendered(blocks)}</div></header>\n'
+
+
+def sign(verdict: Verdict) -> str:
+    """Return the sign of a verdict, which can be told by its shape alone."""
+    shape = tag("path", d=SIGNS[STATES[verdict]], fill_rule="evenodd")
+    return tag("svg", shape, viewBox="-6 -6 12 12", aria_hidden="true", class_="sign")
