@@ -19,12 +19,13 @@ from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
 from holdfast.host import files
 from holdfast.host.errors import Failed
+from holdfast.host.ledger import Ledger
 from holdfast.runner.onhost import act, archives, build, look, unpack
 from holdfast.runner.onhost.pieces import LARGE_BYTES, PIECES
 
@@ -287,8 +288,8 @@ def unpacked(tmp_path: Path, names: str, *members: tuple[str, str], piece: bytes
     """Unpack a release that names its large files so; there is one of them beside it."""
     known = tmp_path / "releases" / PIECES / sha256(piece).hexdigest()
     files.replace(known, piece, 0o644, ME, MINE)
-    part = {"path": str(tmp_path / "releases" / "1"), "beside": "", "keep": 5}
-    unpack.unpack({"archives": [], "files": {}}, part, packed((PIECES, names), *members))
+    part: dict[str, Any] = {"path": str(tmp_path / "releases" / "1"), "beside": "", "keep": 5}
+    unpack.unpack(cast(Ledger, {"archives": [], "files": {}}), part, packed((PIECES, names), *members))
     return Path(part["path"])
 
 

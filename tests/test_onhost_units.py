@@ -4,17 +4,21 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
-from holdfast.host.ledger import read_ledger, write_ledger
+from holdfast.host.ledger import Ledger, read_ledger, write_ledger
 from holdfast.model.templates import render
 from holdfast.runner.onhost import packages, units
 
 Data = dict[str, Any]
+
+
+def ledger_with(**keys: object) -> Ledger:
+    return cast(Ledger, keys)
 
 
 class Server:
@@ -74,12 +78,12 @@ def test_services_that_came_with_the_application_are_loose_unless_they_are_someb
         "httpd.service": on,
         "mine.service": on | {"FragmentPath": "/etc/systemd/system/mine.service"},
     }
-    ledger = {"masked": ["flux", "httpd"], "units": {}}
+    ledger = ledger_with(masked=["flux", "httpd"], units={})
     assert units.loose_units(ledger) == {
         "flux": ["flux-clean.timer", "flux.service", "old.service"],
         "httpd": ["httpd.service"],
     }
-    assert units.loose_units(ledger | {"units": {"httpd.service": {}}}).keys() == {"flux"}
+    assert units.loose_units(ledger_with(masked=ledger["masked"], units={"httpd.service": {}})).keys() == {"flux"}
     assert units.loose_units({"masked": [], "units": {}}) == {}
 
 
@@ -125,7 +129,8 @@ def test_services_in_the_way_are_found_by_their_unit_and_by_their_port(server: S
         "ports": {"5432": "sql@a", "80": "web@a", "6379": "cache@a", "81": "web@a"},
     }
     found = {
-        each["unit"]: each for each in units.foreign(**wanted, ledger={"units": {"cache.service": {}}, "files": {}})
+        each["unit"]: each
+        for each in units.foreign(**wanted, ledger=ledger_with(units={"cache.service": {}}, files={}))
     }
     assert found.keys() == {"sql@main.service", "books.service"}
     assert found["sql@main.service"] == {
@@ -145,7 +150,7 @@ def test_a_port_that_systemd_listens_on_for_a_unit_is_that_units(server: Server)
         '[{"listen": "10.0.0.1:80", "unit": "web.socket"}, {"listen": "10.0.0.1:81", "unit": "own.socket"}]'
     )
     server.listeners = listening.format(80) + listening.format(81)
-    ledger: Data = {"units": {}, "files": {"/etc/systemd/system/own.socket": {}}}
+    ledger = ledger_with(units={}, files={"/etc/systemd/system/own.socket": {}})
     found = units.foreign({}, {"80": "edge@a", "81": "own@a"}, ledger)
     assert [(each["unit"], each["ports"]) for each in found] == [("web.socket", ["80"])]
 

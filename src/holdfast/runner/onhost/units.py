@@ -118,7 +118,7 @@ def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) 
     groups = unit_facts([name for name in units if name not in ours], "Id,ConsistsOf")
     parts = {name: (name, *found.get("ConsistsOf", "").split()) for name, found in groups.items()}
     wanted = {part: units[name] for name, own in parts.items() for part in own}
-    found = {
+    found: dict[str, Data] = {
         name: {"member": wanted[name], "pid": facts["MainPID"], "ports": []}
         for name, facts in unit_facts(sorted(wanted), "Id,MainPID").items()
         if facts.get("MainPID", "0") != "0"

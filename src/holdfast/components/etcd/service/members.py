@@ -12,15 +12,15 @@ from functools import partial
 from itertools import cycle
 from typing import Any
 
+from holdfast.host import peers
 from holdfast.host.dcs import ask_once
-from holdfast.host.peers import TROUBLE, credentials
 from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
 REQUEST_TIMEOUT_S = 3.0
 # The engine refuses a change until all members have been connected for 5 s, and a learner that is behind.
 CHANGE_TIMEOUT_S, RETRY_S = 60.0, 0.5
-TROUBLE = (*TROUBLE, KeyError)
+TROUBLE = (*peers.TROUBLE, KeyError)
 Ask = Callable[[str, str, dict[str, Any]], Any]
 
 
@@ -41,7 +41,7 @@ def remove(ask: Ask, own: str, peer_url: str) -> None:
 
 def main(verb: str, own: str, *urls: str) -> None:
     """Try with one address after the other until it works, or the time is up."""
-    ask = partial(ask_once, context=credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+    ask = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
     change, turns = {"promote": promote, "remove": remove}[verb], cycle(urls)
     try:
         if urls:

@@ -18,9 +18,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import commands, files
+from holdfast.host import commands, files, peers
 from holdfast.host.dcs import ask_once
-from holdfast.host.peers import TROUBLE, credentials
 from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
@@ -32,7 +31,7 @@ REQUEST_TIMEOUT_S, JOURNAL_TIMEOUT_S = 3.0, 120.0
 # The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
 ADD_TIMEOUT_S = 15.0
 # What a member says that is not there, or not well.
-TROUBLE = (*TROUBLE, KeyError)
+TROUBLE = (*peers.TROUBLE, KeyError)
 # What it says of damaged data as it ends. On a full disk it panics, too, and is well when there is room.
 DAMAGED = re.compile(
     r"panic|crc mismatch|cannot be repaired|corrupt|unexpected fault|invalid database|failed to find database"
@@ -46,7 +45,7 @@ class Cluster:
     """The other members."""
 
     def __init__(self, urls: Sequence[str]) -> None:
-        self.urls, self.context = urls, credentials(TLS)
+        self.urls, self.context = urls, peers.credentials(TLS)
 
     def ask(self, url: str, path: str, body: Entry) -> Entry:
         """Return what a member answers about the members. Raises what `TROUBLE` holds."""

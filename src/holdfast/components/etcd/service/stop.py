@@ -10,15 +10,15 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from holdfast.host import peers
 from holdfast.host.dcs import ask_once
-from holdfast.host.peers import TROUBLE, credentials
 
 TLS = "/etc/etcd/tls"
 STATUS, TRANSFER = "/v3/maintenance/status", "/v3/maintenance/transfer-leadership"
 REQUEST_TIMEOUT_S = 1.0
 Ask = Callable[[str, str, dict[str, Any]], Any]
 # What a member says that is not there, or not well.
-TROUBLE = (*TROUBLE, KeyError)
+TROUBLE = (*peers.TROUBLE, KeyError)
 
 
 def successor(leader: str, others: Sequence[str], ask: Ask) -> tuple[str, str] | None:
@@ -49,7 +49,7 @@ def transfer_leadership(own: str, others: Sequence[str], ask: Ask) -> str:
 
 if __name__ == "__main__":
     try:
-        asking = partial(ask_once, context=credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
+        asking = partial(ask_once, context=peers.credentials(TLS), timeout_s=REQUEST_TIMEOUT_S)
         print(transfer_leadership(sys.argv[1], sys.argv[2:], asking))
     except TROUBLE as error:
         sys.exit(f"cannot transfer the leadership: {type(error).__name__}: {error}")
