@@ -17,10 +17,11 @@ from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, partial_restore, run
 from holdfast.components.galera.service import restored_copy as galera_copy
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
-from holdfast.components.patcher.service import host
+from holdfast.components.patcher.service import state
 from holdfast.components.postgres.service import restored_copy, start
 from holdfast.components.postgres.service.maintenance import why_beyond_repair
 from holdfast.host import files
+from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from holdfast.model.templates import render
@@ -104,21 +105,21 @@ def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host, "STATE", tmp_path)
+    monkeypatch.setattr(state, "STATE", tmp_path)
     seen = []
 
     def attempt(*, fails: bool) -> None:
-        with host.unflushed("installing") as cut:
-            seen.append((cut, bool(host.load("installing"))))
+        with state.unflushed("installing") as cut:
+            seen.append((cut, bool(state.load(dict[str, str], "installing"))))
             if fails:
-                raise host.Failed
+                raise Failed
 
     for record in ({}, {"boot": "an earlier one"}):
-        host.save("installing", record)
-        with pytest.raises(host.Failed):
+        state.save("installing", record)
+        with pytest.raises(Failed):
             attempt(fails=True)
         attempt(fails=False)
-        assert not host.load("installing")
+        assert not state.load(dict[str, str], "installing")
     assert seen == [(False, True), (False, True), (True, True), (True, True)]
 
 

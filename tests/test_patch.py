@@ -7,11 +7,13 @@ import pytest
 
 from holdfast.components.patcher.readings import DAY_S, read_patching
 from holdfast.components.patcher.service import gate
-from holdfast.components.patcher.service.gate import Seen, View
+from holdfast.components.patcher.service.apt import Installed
+from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth
+from holdfast.components.patcher.service.patch_steps import merged
 from holdfast.components.patcher.service.pending import still_open
-from holdfast.components.patcher.service.turn import merged
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
+from holdfast.host import records
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
@@ -19,7 +21,7 @@ from holdfast.model.updates import Order, Pending, Phase, Turn, Update, read_upd
 from holdfast.runner.patching import steps, to_roll_back
 
 TLS, ZONES = Update("libssl3t64", "1", "2"), Update("tzdata", "1", "2")
-WELL = View("a", [Seen("sql", host, True, "ok", standby=host != "a") for host in "abc"])
+WELL = ClusterHealth("a", [MemberHealth("sql", host, True, "ok", standby=host != "a") for host in "abc"])
 
 
 def design(layers: str = "database: {hosts: [a, b, c]}", every: str = "Sun 03:00") -> Design:
@@ -28,8 +30,8 @@ def design(layers: str = "database: {hosts: [a, b, c]}", every: str = "Sun 03:00
     return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
 
 
-def down(*hosts: str) -> View:
-    return View("a", [replace(each, state="down") if each.host in hosts else each for each in WELL.members])
+def down(*hosts: str) -> ClusterHealth:
+    return ClusterHealth("a", [replace(each, state="down") if each.host in hosts else each for each in WELL.members])
 
 
 def test_a_simulation_of_apt_is_read() -> None:
@@ -46,7 +48,7 @@ def test_a_simulation_of_apt_is_read() -> None:
         ("", "6.1", False),
         ("1.8", "", False),
     ]
-    assert Turn.of(json.loads(json.dumps(asdict(Turn(updates=found))))).updates == found
+    assert records.parse(Turn, json.dumps(asdict(Turn(updates=found)))).updates == found
 
 
 def test_an_unfinished_host_goes_first_and_the_leader_last() -> None:
@@ -115,9 +117,9 @@ def test_a_turn_ends_when_the_host_counts_again() -> None:
     assert gate.against_ending(down("a", "b"), rollback) == ["sql@a: down"]
 
 
-def test_a_hole_of_the_kernel_is_open_until_the_reboot() -> None:
+def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
     holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
-    assert list(still_open(holes, [{"source": "openssl", "source_version": "2"}], "6.12.1-amd64")) == ["linux"]
+    assert list(still_open(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]
 
 
 def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.patcher.service.gate import Seen, View, against_leaving, excused
+from holdfast.components.patcher.service.gate import ClusterHealth, MemberHealth, against_leaving, excused
 from holdfast.host import commands, probing
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
@@ -163,10 +163,10 @@ def test_a_member_that_timed_out_may_lead_unless_another_one_does() -> None:
 
 
 def test_the_patcher_takes_unknown_neither_for_idle_nor_for_back() -> None:
-    own, other = Seen("store", "a", True, State.UNKNOWN), Seen("store", "b", True, State.DOWN)
-    assert against_leaving(View("a", [own, other])) == ["store@b: down"]
-    assert against_leaving(View("a", [own, replace(other, state=State.OK)])) == []
-    assert excused(View("a", [own, other]), Turn.of({})) == ("store@b",)
+    own, other = MemberHealth("store", "a", True, State.UNKNOWN), MemberHealth("store", "b", True, State.DOWN)
+    assert against_leaving(ClusterHealth("a", [own, other])) == ["store@b: down"]
+    assert against_leaving(ClusterHealth("a", [own, replace(other, state=State.OK)])) == []
+    assert excused(ClusterHealth("a", [own, other]), Turn()) == ("store@b",)
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from holdfast.components.keepalived.service.peers import (
     read,
     written,
 )
-from holdfast.components.keepalived.service.quorum import View, why_not
+from holdfast.components.keepalived.service.quorum import EdgeView, why_not
 
 A, B, C = "abc"
 OWN, VIP = "10.5.0.2", "10.5.0.100"
@@ -31,12 +31,12 @@ NOBODY: Mapping[str, float] = {}
 
 def standby(told: Mapping[str, Mapping[str, float]], *, hears: bool = False, known: int = 3) -> str:
     """What b is told that holds nothing."""
-    return why_not(B, View(None, hears, told, known))
+    return why_not(B, EdgeView(None, hears, told, known))
 
 
 def holder(told: Mapping[str, Mapping[str, float]], *, known: int = 3, held_s: float = 50.0) -> str:
     """What b is told that holds the address."""
-    return why_not(B, View(held_s, False, told, known))
+    return why_not(B, EdgeView(held_s, False, told, known))
 
 
 def test_a_holder_without_power_is_followed_at_once() -> None:
@@ -62,7 +62,7 @@ def test_a_host_that_is_cut_off_from_two_others_neither_takes_nor_keeps_the_addr
 @pytest.mark.parametrize("known", [1, 2, 3])
 def test_who_reaches_nobody_believes_the_gateway(known: int) -> None:
     def why(witness: Witness, held_s: float | None) -> str:
-        return why_not(B, View(held_s, False, {}, known, witness))
+        return why_not(B, EdgeView(held_s, False, {}, known, witness))
 
     for held_s in (None, 50.0):
         assert why(Witness.WELL, held_s) == "", "the others are dead: this one serves at once"
@@ -80,7 +80,7 @@ def test_of_two_holders_the_younger_one_stays() -> None:
     assert A in holder({C: {A: 3.0, B: 50.0}}, held_s=50.0)
     assert holder({C: {A: 50.0, B: 3.0}}, held_s=3.0) == ""
     assert holder({C: {A: 0.2, B: 50.0}}) == "", "adverts settle that at once, and news of it may be late"
-    assert [bool(why_not(own, View(5.0, False, {C: {A: 5.0, B: 5.0}}, 3))) for own in (A, B)] == [False, True]
+    assert [bool(why_not(own, EdgeView(5.0, False, {C: {A: 5.0, B: 5.0}}, 3))) for own in (A, B)] == [False, True]
 
 
 class Host:

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.keepalived.service.__main__ import (
-    FRONT_FALL,
-    FRONT_RISE,
+    EDGE_FALL,
+    EDGE_RISE,
     Holding,
     Streak,
-    front_answers,
+    edge_answers,
     holds,
     is_here,
     listen,
@@ -61,19 +61,19 @@ def closed_port() -> int:
 )
 def test_an_edge_is_well_when_it_answers_a_request(answer: bytes | None, well: bool) -> None:
     with door(answer) as port:
-        assert front_answers(port, "edge.test", "/live") is well
+        assert edge_answers(port, "edge.test", "/live") is well
 
 
 def test_a_closed_edge_does_not_answer() -> None:
-    assert not front_answers(closed_port(), "edge.test", "/live")
+    assert not edge_answers(closed_port(), "edge.test", "/live")
 
 
 def test_a_verdict_takes_several_results_in_a_row() -> None:
-    streak = Streak(FRONT_FALL, FRONT_RISE)
+    streak = Streak(EDGE_FALL, EDGE_RISE)
     changes = [streak.take(well) for well in (False, True, False, False, False, True, True, True, False)]
     assert changes == [False, False, False, True, False, False, False, False, False]
     assert not streak.well
-    assert [streak.take(True) for _ in range(FRONT_RISE)] == [False, False, False, True]
+    assert [streak.take(True) for _ in range(EDGE_RISE)] == [False, False, False, True]
     assert streak.well
 
 

@@ -5,7 +5,6 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Self
 
 PROGRAM = "/usr/local/lib/holdfast/patch"
 TIMEOUT_S = 300.0
@@ -80,12 +79,6 @@ class Turn:
     rebooted: bool = False
     excused: tuple[str, ...] = ()
     standbys: Mapping[str, int] = field(default_factory=dict)
-
-    @classmethod
-    def of(cls, data: Mapping[str, Any]) -> Self:
-        """Return a turn from its JSON; without any, that of a host that was never patched."""
-        updates = tuple(Update(**each) for each in data.get("updates", ()))
-        return cls(**{**data, "updates": updates, "phase": Phase(data.get("phase", Phase.DONE))})
 
     @property
     def unfinished(self) -> bool:

@@ -22,7 +22,7 @@ RUN = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
 VRRP_PROTOCOL, PEER_PORT = 112, 7905
 # The first standby takes over after twelve silent adverts and the skew, 0.25 s; each further one 0.08 s later. With
-# the same patience two become holder within a millisecond, and neighbours may remember the one that yields. Many
+# the same timeout two become holder within a millisecond, and neighbours may remember the one that yields. Many
 # small steps and not three of 0.1 s: on links that lose 30 % each way three in a row are lost every other second.
 ADVERT_INTERVAL_S = 0.02
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4

@@ -17,7 +17,7 @@ PORT = 7907
 PURPOSE = "patch"
 SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 SERVICE = "holdfast-patch.service"
-MODULES = ("__init__", "__main__", "apt", "gate", "host", "lock", "peers", "pending", "restarts", "turn")
+MODULES = ("__init__", "__main__", "apt", "gate", "lock", "patch_steps", "pending", "queries", "restarts", "state")
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -75,7 +75,7 @@ def _units(context: Context) -> Iterator[Part]:
 
 
 def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:
-    """Return what the program must know of its host: `service/host.py` says what each word means."""
+    """Return what the program must know of its host: `service/state.py` says what each word means."""
     dcs = context.bound(DcsTerms)
     facts = {
         "host": context.host.name,
@@ -99,7 +99,7 @@ def _as_data(neighbour: Neighbour) -> dict[str, Any]:
         "services": neighbour.services,
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,
-        "handover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
+        "switchover": task and {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s},
         "drain": drain and asdict(drain),
     }
     return {key: each for key, each in found.items() if each}

@@ -3,17 +3,16 @@
 Why either one failed is kept in the state folder, in a file with its name, until it succeeds.
 """
 
-import json
 import os
 import re
-import subprocess
 import sys
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-WITHIN_S = 30
+from holdfast.host import commands, records
+
+TIMEOUT_S = 30.0
 # A busy holder may lose the floating address for a moment. The provider should not hear of that.
 SETTLE_S = 1.0
 TTL_S = 30
@@ -32,17 +31,18 @@ class Settings:
     site: str
     in_charge: str
     host: str
-    addresses: Sequence[str]
+    addresses: list[str]
     contested: bool
     command: str
     dry_run: str
     dns: str
-    names: Sequence[str]
+    names: list[str]
 
 
 def claim(settings: Settings) -> str | None:
     """Return the term in which customers belong here, "" without sites; None when they belong elsewhere."""
-    if settings.contested and not subprocess.check_output(("ip", "address", "show", "to", settings.addresses[0])):
+    holder = ("ip", "address", "show", "to", settings.addresses[0])
+    if settings.contested and not commands.output(holder, TIMEOUT_S):
         return None
     try:
         return Path(settings.in_charge).read_text().strip() if settings.in_charge else ""
@@ -72,12 +72,11 @@ def attempt(settings: Settings, term: str, dry: bool) -> str:
         "HOLDFAST_ADDRESS": settings.addresses[0],
         "HOLDFAST_KEY_FILE": settings.key,
     }
-    # timeout(1) also ends the command's children, which might otherwise move the address much later.
-    limited = ("timeout", "--verbose", "--kill-after=1", str(WITHIN_S), *argv)
-    done = subprocess.run(limited, input=stdin, env=environment, capture_output=True, errors="replace", check=False)
-    if not done.returncode:
+    # A group of its own: the timeout also ends its children, which might otherwise move the address much later.
+    done = commands.run(argv, TIMEOUT_S, feed=stdin, env=environment, process_group=0)
+    if done.ok:
         return ""
-    return last_words(done.stderr or done.stdout, Path(settings.key).read_text()) or f"exit code {done.returncode}"
+    return last_words(done.stderr or done.stdout, Path(settings.key).read_text()) or f"exit code {done.exit_code}"
 
 
 def last_words(output: str, key: str) -> str:
@@ -110,7 +109,7 @@ def announce(settings: Settings) -> str:
 
 def main(verb: str, file: str) -> int:
     """Return 1 when systemd must start it again."""
-    settings = Settings(**json.loads(Path(file).read_text()))
+    settings = records.read(Settings, Path(file))
     Path(settings.state).mkdir(mode=0o700, exist_ok=True)
     dry, before = verb == "dry-run", claim(settings)
     failure = attempt(settings, "", dry=True) if dry else announce(settings)

@@ -2,6 +2,8 @@
 
 To start one it must copy itself, and that waits for everybody who maps the same libraries at that moment. On a host
 full of work its adverts were 0.6 s late by that, and another host took the address, too.
+
+It runs with real-time priority, so it imports nothing of `holdfast.host`: each start would stall the host.
 """
 
 import json
@@ -14,17 +16,33 @@ from collections.abc import Callable
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
 from .gateway import Gateway, Pings
 from .peers import Lines, Peers, hears_adverts, keep_asking
 
 # A killed server is back within half a second: two silent checks in a row mean more than that.
-FRONT_EVERY_S, FRONT_FALL, FRONT_RISE = 0.5, 2, 4
-FRONT_WITHIN_S = 1.0
+EDGE_EVERY_S, EDGE_FALL, EDGE_RISE = 0.5, 2, 4
+EDGE_TIMEOUT_S = 1.0
 # keepalived's words; it tells other news, too.
 HOLDER, OTHER_STATES = "MASTER", ("BACKUP", "FAULT", "STOP", "DELETED")
 ROUTES = Path("/proc/net/fib_trie")
+
+
+class Settings(NamedTuple):
+    """``port``, ``name``, ``path``: of the request that checks the edge. ``hosts``: all edge hosts' addresses."""
+
+    folder: str
+    vip: str
+    port: int
+    name: str
+    path: str
+    host: str
+    hosts: dict[str, str]
+    memory_s: float
+    peer_port: int
+    router: int
+    moved_by_provider: bool = False
 
 
 class Streak:
@@ -44,14 +62,14 @@ class Streak:
         return True
 
 
-def front_answers(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
+def edge_answers(port: int, name: str, path: str, address: str = "127.0.0.1") -> bool:
     """Return whether the edge of this host answers a real request: one that hangs has an open port, too.
 
     Without TLS, as the same workers answer both ports, and it takes a third of the processor time. The port is the
     one on this host whoever holds the floating address.
     """
     try:
-        with socket.create_connection((address, port), FRONT_WITHIN_S) as line:
+        with socket.create_connection((address, port), EDGE_TIMEOUT_S) as line:
             line.sendall(f"GET {path} HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
             return line.recv(4096).partition(b"\r")[0].split()[1:2] == [b"200"]
     except OSError:
@@ -138,7 +156,7 @@ def yields(folder: Path, why: str) -> None:
     say(f"hands off the address: {why}" if why else "this host may hold the address again")
 
 
-def alone(work: Callable[[], None]) -> None:
+def vital_thread(work: Callable[[], None]) -> None:
     """Run work in a thread; if it ends, all ends, and systemd begins anew."""
 
     def run() -> None:
@@ -150,33 +168,27 @@ def alone(work: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def main(settings: dict[str, Any]) -> None:
+def main(settings: Settings) -> None:
     """Check the edge, ask the other edge hosts, and note who holds, for ever."""
-    folder, port = Path(settings["folder"]), settings["port"]
-    front = verdicts(
+    folder, port = Path(settings.folder), settings.port
+    report = verdicts(
         folder / "front",
         "the edge of this host answers again",
-        f"the edge of this host does not answer: {FRONT_FALL} requests in a row",
+        f"the edge of this host does not answer: {EDGE_FALL} requests in a row",
     )
-    alone(
-        lambda: keep(
-            lambda: front_answers(port, settings["name"], settings["path"]),
-            Streak(FRONT_FALL, FRONT_RISE),
-            FRONT_EVERY_S,
-            front,
-        )
-    )
-    holding = Holding(settings["vip"])
-    own, hosts = settings["host"], settings["hosts"]
+    check = partial(edge_answers, port, settings.name, settings.path)
+    vital_thread(lambda: keep(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
+    holding = Holding(settings.vip)
+    own, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
-        memory_s, others = settings["memory_s"], [each for each in hosts if each != own]
-        gateway = Gateway(hosts[own], settings["vip"], memory_s)
+        memory_s, others = settings.memory_s, [each for each in hosts if each != own]
+        gateway = Gateway(hosts[own], settings.vip, memory_s)
         peers = Peers(own, others, holding.held_s, memory_s, gateway)
-        pings = Pings(gateway, settings.get("moved_by_provider", False))
-        lines = Lines(peers, hosts, settings["peer_port"], settings["router"], hears_adverts(), pings)
-        alone(lambda: keep_asking(lines, partial(yields, folder)))
+        pings = Pings(gateway, settings.moved_by_provider)
+        lines = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), pings)
+        vital_thread(lambda: keep_asking(lines, partial(yields, folder)))
     listen(folder / "news", folder / "holder", holding)
 
 
 if __name__ == "__main__":
-    main(json.loads(Path(sys.argv[1]).read_text()))
+    main(Settings(**json.loads(Path(sys.argv[1]).read_text())))

@@ -14,7 +14,7 @@ from enum import Enum
 
 from .gateway import CALM_S as WITNESS_S
 from .gateway import Gateway, Pings, Witness
-from .quorum import View, why_not
+from .quorum import EdgeView, why_not
 
 VRRP, FAREWELL = 112, 0
 ASK, TELL = b"who holds?", "holds"
@@ -95,12 +95,12 @@ class Peers:
         now = Situation.HOLDS if held_s is not None else Situation.SILENT if silent else Situation.HEARS
         if now is not self.situation:
             self.situation, self.since_s, self.answers = now, now_s, {}
-        patience_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[now]
-        if now_s - self.since_s < patience_s:
+        grace_s = {Situation.HEARS: 0.0, Situation.SILENT: STANDBY_S, Situation.HOLDS: HOLDER_S}[now]
+        if now_s - self.since_s < grace_s:
             return None
         answers = self._recent_answers(now_s)
         witness = Witness.UNKNOWN if answers else self.gateway.says(now_s, self.since_s, held_s)
-        return why_not(self.own, View(held_s, not silent, answers, self._count(now_s), witness))
+        return why_not(self.own, EdgeView(held_s, not silent, answers, self._count(now_s), witness))
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
         for_s = HOLDER_S if self.situation is Situation.HOLDS else ANSWER_S

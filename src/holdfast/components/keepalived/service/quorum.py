@@ -10,7 +10,7 @@ SETTLED_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class EdgeView:
     """What one edge host knows at a moment.
 
     ``held_s``: for how long it has held the address, None: it does not. ``hears``: whether another's adverts arrive.
@@ -26,7 +26,7 @@ class View:
     witness: Witness = Witness.UNKNOWN
 
 
-def why_not(own: str, view: View) -> str:
+def why_not(own: str, view: EdgeView) -> str:
     """Return why a host may not hold the address now, "" when it may.
 
     Only who is silenced or silent is judged: as long as adverts arrive, keepalived itself knows what to do.
@@ -45,7 +45,7 @@ def why_not(own: str, view: View) -> str:
     return ""
 
 
-def _cut_off(view: View) -> str:
+def _cut_off(view: EdgeView) -> str:
     if not view.told and view.witness is not Witness.UNKNOWN:
         return {
             Witness.SILENT: "this host reaches neither another edge host nor the gateway: it is cut off",

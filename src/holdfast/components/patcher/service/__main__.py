@@ -8,91 +8,111 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable
-from dataclasses import asdict
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
-from holdfast.model.updates import Order, Pending, Turn
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.updates import Order, Pending
 
-from . import apt, peers
-from .host import LOG, Data, Failed, forget, load, read_facts, run, save
+from . import apt, queries
+from .patch_steps import work
 from .pending import pending
-from .turn import work
+from .state import COMMAND_TIMEOUT_S, LOG, SETTINGS, Facts, GivenOrder, Outcome, forget, last_turn, load, save
 
 UNIT = "holdfast-patch.service"
+
+
+class Selection(NamedTuple):
+    """Which updates are asked for: those of some packages, all, a rollback, or else those for security."""
+
+    names: Sequence[str] = ()
+    all: bool = False
+    back: bool = False
 
 
 def begin(order: Order) -> None:
     """Have systemd carry out an order. Raises Failed."""
     _refuse_at_work()
     # The unit of the last order may be just ending, and would not be started again.
-    run("systemctl", "stop", UNIT)
+    commands.output(("systemctl", "stop", UNIT), COMMAND_TIMEOUT_S)
     LOG.write_text("")
     forget("result")
-    save("order", {"order": asdict(order), "given_s": time.time()})
-    run("systemctl", "start", UNIT)
+    save("order", GivenOrder(order, time.time()))
+    commands.output(("systemctl", "start", UNIT), COMMAND_TIMEOUT_S)
 
 
 def _refuse_at_work() -> None:
-    if load("order"):
+    if load(GivenOrder, "order"):
         raise Failed("it is being patched already; holdfast patch follows that to its end")
 
 
 def follow(heard: int) -> None:
     """Print the lines of the log after the first ``heard``, and at last the result."""
     # Somebody may have stopped it. Without an order this does nothing.
-    run("systemctl", "start", "--no-block", UNIT, check=False)
-    while True:
-        over = not load("order")
+    commands.systemctl("start", "--no-block", UNIT)
+    # The order has timeouts of its own.
+    for _ in polls(FOREVER, interval_s=1.0):
+        over = not load(GivenOrder, "order")
         for line in LOG.read_text(errors="replace").split("\n")[heard:-1]:
             heard += 1
             _print({"text": line})
         if over:
-            _print(load("result"))
+            _print(load(Outcome, "result") or {})
             return
-        if run("systemctl", "is-failed", UNIT, check=False).strip() == "failed":
+        if commands.systemctl("is-failed", UNIT).stdout.strip() == "failed":
             _print({"failure": "its patch program has crashed", "remedy": f"See journalctl -u {UNIT} there"})
             return
-        # By this an operator who is gone is noticed.
+        # This fails when the operator is gone.
         _print({})
-        time.sleep(1)
 
 
-def _pending(request: Data) -> Pending:
+def _pending(selection: Selection) -> Pending:
     _refuse_at_work()
-    if request["back"]:
-        return Pending(last=Turn.of(load("turn")))
+    if selection.back:
+        return Pending(last=last_turn())
     os.nice(10)
-    return pending(request["names"], request["all"])
+    return pending(selection.names, selection.all)
 
 
-def _print(data: Data) -> None:
-    print(json.dumps(data), flush=True)
+def _schedule() -> None:
+    if last_turn().unfinished:
+        raise Failed("the last turn of this host is unfinished, and waits for an operator")
+    begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
+
+
+def _work() -> None:
+    if given := load(GivenOrder, "order"):
+        work(_facts(), given)
+
+
+def _facts() -> Facts:
+    return records.read(Facts, SETTINGS / "facts.json")
+
+
+def _print(record: object) -> None:
+    print(records.text(record), flush=True)
 
 
 def main(verb: str = "", heard: str = "0") -> None:
     """Do what a verb says. Raises Failed."""
     os.environ.update(apt.ENVIRONMENT)
     verbs: dict[str, Callable[[], object]] = {
-        "order": lambda: _print(load("order")),
+        "order": lambda: _print(load(GivenOrder, "order") or {}),
         "installed": lambda: _print({"packages": apt.installed(), "kernel": os.uname().release}),
         "holes": lambda: save("holes", json.load(sys.stdin)),
-        "pending": lambda: _print(asdict(_pending(json.load(sys.stdin)))),
-        "begin": lambda: begin(Order(**json.load(sys.stdin))),
+        "pending": lambda: _print(_pending(records.parse(Selection, sys.stdin.read()))),
+        "begin": lambda: begin(records.parse(Order, sys.stdin.read())),
         "follow": lambda: follow(int(heard)),
-        "look": lambda: _pending({"names": (), "all": False, "back": False}),
+        "look": lambda: _pending(Selection()),
         "schedule": _schedule,
-        "work": lambda: work(read_facts(), Order(**load("order")["order"])),
-        "answer": lambda: peers.serve(read_facts()),
+        "work": _work,
+        "answer": lambda: queries.serve(_facts()),
     }
     if verb not in verbs:
         raise Failed(__doc__)
     verbs[verb]()
-
-
-def _schedule() -> None:
-    if Turn.of(load("turn")).unfinished:
-        raise Failed("the last turn of this host is unfinished, and waits for an operator")
-    begin(Order(time.strftime("%Y-%m-%d", time.gmtime()), scheduled=True))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from holdfast.model.updates import Turn
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class MemberHealth:
     """How a member is; see `Reading`. ``standby``: its leader can rely on it."""
 
     component: str
@@ -35,7 +35,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class ClusterHealth:
     """The cluster as ``host`` sees it. ``silent``: why hosts gave no answer.
 
     Other hosts that are being patched (``patching``), whose turn has ``failed``, and hosts ``locked`` by an operator.
@@ -43,7 +43,7 @@ class View:
     """
 
     host: str
-    members: Sequence[Seen]
+    members: Sequence[MemberHealth]
     silent: Sequence[str] = ()
     patching: Sequence[str] = ()
     failed: Sequence[str] = ()
@@ -51,7 +51,7 @@ class View:
     rejected: frozenset[str] = frozenset()
 
     @property
-    def sick(self) -> list[Seen]:
+    def sick(self) -> list[MemberHealth]:
         """The members that are not healthy."""
         return [each for each in self.members if each.state != State.OK]
 
@@ -61,7 +61,7 @@ class View:
         return Counter(each.component for each in self.members if each.standby)
 
 
-def against_beginning(view: View, scheduled: bool) -> list[str]:
+def against_beginning(view: ClusterHealth, scheduled: bool) -> list[str]:
     """A turn begins only when all that customers depend on is healthy, and nobody else is at work."""
     return [
         *_absent(view),
@@ -71,7 +71,7 @@ def against_beginning(view: View, scheduled: bool) -> list[str]:
     ]
 
 
-def against_leaving(view: View) -> list[str]:
+def against_leaving(view: ClusterHealth) -> list[str]:
     """A host that may be broken itself can leave, unless it still does work that another host has stopped doing."""
     working = [each for each in view.members if each.state in (State.OK, State.DEGRADED)]
     # What is unknown here may be the last one that works.
@@ -81,25 +81,25 @@ def against_leaving(view: View) -> list[str]:
     return [*_absent(view), *(each.complaint for each in idle if each.component in here)]
 
 
-def against_ending(view: View, turn: Turn) -> list[str]:
+def against_ending(view: ClusterHealth, turn: Turn) -> list[str]:
     """A turn ends when its host and all that customers depend on are as healthy as before, with as many standbys."""
-    late = (each for each in view.sick if (each.vital or each.host == view.host) and each.name not in turn.excused)
-    return [*view.silent, *(each.complaint for each in late), *missing_standbys(view, turn.standbys)]
+    sick = (each for each in view.sick if (each.vital or each.host == view.host) and each.name not in turn.excused)
+    return [*view.silent, *(each.complaint for each in sick), *missing_standbys(view, turn.standbys)]
 
 
-def missing_standbys(view: View, wanted: Mapping[str, int]) -> list[str]:
+def missing_standbys(view: ClusterHealth, wanted: Mapping[str, int]) -> list[str]:
     """A replica is healthy before commits may wait for it: taking another one away then would stop writes."""
     have = view.standbys
     return [f"{name} has {have[name]} of {count} standbys" for name, count in wanted.items() if have[name] < count]
 
 
-def running_jobs(view: View, waited_s: float) -> list[str]:
+def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
     """What a restart of this host would cut off, for as long as each may take."""
     own = (each for each in view.members if each.host == view.host)
-    return [f"{what} is running" for each in own for what, limit_s in each.busy.items() if limit_s > waited_s]
+    return [f"{what} is running" for each in own for what, timeout_s in each.busy.items() if timeout_s > waited_s]
 
 
-def excused(view: View, last: Turn) -> tuple[str, ...]:
+def excused(view: ClusterHealth, last: Turn) -> tuple[str, ...]:
     """Return the members whose sickness is not the fault of this host's updates."""
     if last.unfinished:
         return (
@@ -113,5 +113,5 @@ def excused(view: View, last: Turn) -> tuple[str, ...]:
     )
 
 
-def _absent(view: View) -> list[str]:
+def _absent(view: ClusterHealth) -> list[str]:
     return [*view.silent, *(f"{host} is being patched" for host in view.patching)]

@@ -5,10 +5,10 @@ It has no lease, or the next host would begin while the holder hangs in its firm
 release it for all others: whoever can write to the dcs can take over the databases.
 """
 
-from holdfast.host.dcs import Gateway, decoded, encoded
+from holdfast.host.dcs import Data, Gateway, decoded, encoded
 from holdfast.host.peers import credentials
 
-from .host import SETTINGS, Data, Facts
+from .state import SETTINGS, Facts
 
 
 def take(facts: Facts, host: str) -> str:

@@ -4,21 +4,38 @@
 import os
 import platform
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Any, NamedTuple
 
-from holdfast.model.updates import Pending, Turn, Update
+from holdfast.host.errors import Failed
+from holdfast.model.updates import Pending, Update
 
 from . import apt, restarts
-from .host import Data, Failed, load, save
+from .state import last_turn, load, save
+
+# By source package, as an operator's computer has told them (`audit/exposure.py`).
+Vulnerabilities = Mapping[str, Mapping[str, Any]]
+
+
+class OpenUpdates(NamedTuple):
+    """For `holdfast status`: when apt's lists were fetched, and since when each package lacks a security update."""
+
+    fetched_s: float
+    since_s: Mapping[str, float]
+    holes: Vulnerabilities
+
+
+def _recorded() -> OpenUpdates:
+    return load(OpenUpdates, "open") or OpenUpdates(time.time(), {}, {})
 
 
 def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
     """Return what patching would do: for some packages, for all, or else for security. Raises Failed."""
     # Lists that were never fetched get old from the first try on.
-    save("open", {"fetched_s": time.time(), "since_s": {}, "holes": {}} | load("open"))
+    save("open", _recorded())
     apt.fetch_lists()
-    save("open", load("open") | {"fetched_s": time.time()})
+    save("open", _recorded()._replace(fetched_s=time.time()))
     newer, held, security = note_open()
     wanted = [each.pinned for each in newer if everything or each.name in (names or security)]
     return Pending(
@@ -26,26 +43,26 @@ def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
         held=held,
         outdated=() if names else restarts.outdated(),
         reboot="" if names and not wanted else restarts.reboot_reason(),
-        last=Turn.of(load("turn")),
-        absent=tuple(sorted(set(names) - {each["name"] for each in apt.installed()})),
+        last=last_turn(),
+        absent=tuple(sorted(set(names) - {each.name for each in apt.installed()})),
     )
 
 
 def note_open() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
     """Write down what `holdfast status` shows; return all updates, those kept back, and those for security."""
     packages = apt.installed()
-    holes = still_open(load("holes"), packages, os.uname().release)
+    vulnerable = still_open(load(dict[str, Any], "holes") or {}, packages, os.uname().release)
     newer, held = apt.upgrades()
-    # A package that somebody holds has its hole all the same.
+    # A package that somebody holds is vulnerable all the same.
     possible = apt.upgrades("--ignore-hold")[0] if held else newer
-    # Some holes are closed by a point release only.
-    affected = {each["name"] for each in packages if each["source"].partition("-signed")[0] in holes}
+    # Some vulnerabilities are fixed by a point release only.
+    affected = {each.name for each in packages if each.source.partition("-signed")[0] in vulnerable}
     security = {each.name for each in possible if each.security or each.name in affected}
     if len(security) < len(possible):
         security |= _superseded()
-    known = load("open")
-    since_s = {name: known["since_s"].get(name, time.time()) for name in sorted(security)}
-    save("open", known | {"since_s": since_s, "holes": holes})
+    known = _recorded()
+    since_s = {name: known.since_s.get(name, time.time()) for name in sorted(security)}
+    save("open", OpenUpdates(known.fetched_s, since_s, vulnerable))
     return newer, held, security
 
 
@@ -58,7 +75,7 @@ def _superseded() -> set[str]:
     return set()
 
 
-def still_open(holes: Data, packages: Sequence[Data], kernel: str) -> Data:
-    """Return those holes that an operator has told of whose version is still installed; of kernels: still runs."""
-    present = {("linux", kernel), *((each["source"], each["source_version"]) for each in packages)}
-    return {source: each for source, each in holes.items() if (source, each["version"]) in present}
+def still_open(known: Vulnerabilities, packages: Sequence[apt.Installed], kernel: str) -> Vulnerabilities:
+    """Return the known vulnerabilities whose version is still installed; of kernels: still runs."""
+    present = {("linux", kernel), *((each.source, each.source_version) for each in packages)}
+    return {source: each for source, each in known.items() if (source, each["version"]) in present}

@@ -1,12 +1,19 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What still runs old code after an update, and whether only a reboot helps."""
+"""What still runs old code after an update, and whether only a reboot helps.
+
+Not `needrestart -b`: its package brings Perl and hooks into apt, where one changed setting would restart a database
+outside any gate. It also judges kernels by version and skips services by its own list, so little of this would go.
+"""
 
 import re
 from contextlib import suppress
 from pathlib import Path
 
-from .host import run, say
+from holdfast.host import commands
 
+from .state import COMMAND_TIMEOUT_S, say
+
+RESTART_TIMEOUT_S = 600.0
 _REPLACED = re.compile(r"^\S+ ..x. .* /usr/.* \(deleted\)$", re.MULTILINE)
 _SERVICE = re.compile(r"/system\.slice/(?:[^/\n]+\.slice/)*([^/\n]+\.service)")
 # A restart of these cuts off their clients or the network, or repeats the set-up of the machine.
@@ -27,7 +34,7 @@ def outdated() -> tuple[str, ...]:
 
 def reboot_reason() -> str:
     """Say why the host must reboot; "" when it need not."""
-    booted = run("systemctl", "show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp")
+    booted = commands.systemctl("show", "--timestamp=unix", "--value", "--property=UserspaceTimestamp").checked()
     # By time, not by version: microcode comes in the initrd, and a host that is set to boot an older kernel would
     # otherwise reboot at every run.
     for path in (*Path("/boot").glob("vmlinu[xz]-*"), *Path("/boot").glob("initrd.img-*")):
@@ -41,8 +48,8 @@ def reboot_reason() -> str:
 def restart_outdated() -> str:
     """Restart the services that run old files; say why a reboot is needed all the same, or "". Raises Failed."""
     if _REPLACED.search(Path("/proc/1/maps").read_text(errors="replace")):
-        run("systemctl", "daemon-reexec")
+        commands.output(("systemctl", "daemon-reexec"), COMMAND_TIMEOUT_S)
     if names := outdated():
         say(f"restarting {', '.join(names)}")
-        run("systemctl", "try-restart", "--", *names, timeout_s=600)
+        commands.output(("systemctl", "try-restart", "--", *names), RESTART_TIMEOUT_S)
     return next((f"{name} still runs old files" for name in outdated()), "")

@@ -3,18 +3,18 @@
 Every host of a site reports. The one that holds a lock in the folder does the work.
 """
 
-import fcntl
-import json
 import os
 import random
 import sys
 import time
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from holdfast.host import files, sites
+from holdfast.host import files, locks, records, sites
 from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import SiteView, Term
 
 from .copying import GROUP, TICK_S, Settings, copy
@@ -30,12 +30,12 @@ PAUSE_S = 5.0
 
 def save(state: State) -> None:
     """Write the state down. Raises OSError, also when the folder is no longer mounted: then it has no path."""
-    files.replace(Path.cwd() / STATE, json.dumps(asdict(state)))
+    records.write(Path.cwd() / STATE, state)
 
 
 def look(settings: Settings) -> tuple[State, SiteView]:
-    """Report the state of the folder; return it, and what this host knows of both sites. Raises OSError."""
-    state = State(**json.loads(STATE.read_text()))
+    """Report the state of the folder; return it, and what this host knows of both sites. Raises Failed, OSError."""
+    state = records.parse(State, STATE.read_text())
     sites.report(settings.layer, state.report())
     return state, sites.view()
 
@@ -49,11 +49,11 @@ def set_mode(mode: int) -> None:
 
 
 def take(step: Step, sources: tuple[str, ...], settings: Settings, state: State, term: Term) -> State:
-    """Take a step, and return the state after it. Raises OSError."""
+    """Take a step, and return the state after it. Raises Failed, OSError."""
 
     def same_term() -> None:
         if look(settings)[1].term != term:
-            raise OSError("a new term began during the copy")
+            raise Failed("a new term began during the copy")
 
     if step is Step.CLOSE:
         set_mode(CLOSED)
@@ -67,20 +67,25 @@ def take(step: Step, sources: tuple[str, ...], settings: Settings, state: State,
     return State(term.number, opened=term.number)
 
 
+def due(settings: Settings, copied_s: float) -> tuple[Step, tuple[str, ...], State, Term] | None:
+    """Report, keep the folder's mode right, and return the step that is due. Raises Failed, OSError."""
+    state, view = look(settings)
+    step, sources = next_step(settings.site, view.term, state, view.reports(settings.layer, settings.far))
+    if step is not Step.CLOSE:
+        set_mode(OPEN if state.is_open else CLOSED)
+    if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
+        Path(settings.run, "failure").unlink(missing_ok=True)
+        return None
+    return step, sources, state, view.term
+
+
 def work(settings: Settings) -> None:
-    """Take one step after the other, for ever. Raises OSError."""
+    """Take one step after the other, until one fails. Raises Failed, OSError."""
     copied_s = -PAUSE_S
     while True:
-        state, view = look(settings)
-        step, sources = next_step(settings.site, view.term, state, view.reports(settings.layer, settings.far))
-        if step is not Step.CLOSE:
-            set_mode(OPEN if state.is_open else CLOSED)
-        if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
-            Path(settings.run, "failure").unlink(missing_ok=True)
-            time.sleep(TICK_S)
-            continue
+        step, sources, state, term = wait_until("a step", partial(due, settings, copied_s), FOREVER, TICK_S)
         try:
-            state = take(step, sources, settings, state, view.term)
+            state = take(step, sources, settings, state, term)
         except (Failed, OSError):
             save(replace(state, follows=False))
             raise
@@ -88,37 +93,34 @@ def work(settings: Settings) -> None:
         copied_s = time.monotonic()
 
 
-def attend(settings: Settings) -> None:
-    """Work if no other host does, and else report once. Raises OSError."""
+def reconcile(settings: Settings) -> None:
+    """Work if no other host does, and else report once. Raises Failed, OSError."""
     # Relative paths fail when the mount goes away. Whole ones would lead to the empty directory below it.
     os.chdir(settings.root)
     if Path().stat().st_dev == Path("..").stat().st_dev:
-        raise OSError(f"{settings.root} is not mounted")
-    with os.fdopen(os.open(LOCK, os.O_RDWR | os.O_CREAT, 0o600)) as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            # The host that works may be replacing the state right now. A report that stays away is noticed anyway.
-            with suppress(Failed, OSError, ValueError):
-                look(settings)
-            Path(settings.run, "failure").unlink(missing_ok=True)
-            return
-        time.sleep(SETTLE_S)
-        if not STATE.exists():
-            save(State())
-        work(settings)
+        raise Failed(f"{settings.root} is not mounted")
+    try:
+        with locks.locked(Path.cwd() / LOCK, timeout_s=0):
+            time.sleep(SETTLE_S)
+            if not STATE.exists():
+                save(State())
+            work(settings)
+    except locks.Busy:
+        # The host that works may be replacing the state right now. A report that stays away is noticed anyway.
+        with suppress(Failed, OSError):
+            look(settings)
+        Path(settings.run, "failure").unlink(missing_ok=True)
 
 
 def main(settings: Settings) -> None:
     """After an error the lock is free: another host may do better."""
-    while True:
+    for _ in polls(FOREVER, TICK_S):
         try:
-            attend(settings)
+            reconcile(settings)
         except (Failed, OSError) as error:
             print(error)
             files.replace(Path(settings.run, "failure"), str(error))
-        time.sleep(TICK_S)
 
 
 if __name__ == "__main__":
-    main(Settings(**json.loads(Path(sys.argv[1]).read_text())))
+    main(records.read(Settings, Path(sys.argv[1])))

@@ -3,16 +3,20 @@
 import os
 import shutil
 import signal
-import subprocess
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from subprocess import TimeoutExpired
+
+from holdfast.host import commands
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER
 
 # nogroup. It may pass through a closed folder, and no application is in it.
 GROUP = 65534
-REPLACED, KEPT_S = Path(".replaced"), 7 * 86400
+REPLACED, RETENTION_S = Path(".replaced"), 7 * 86400
 # rsync's exit code when a file was deleted while it ran.
 VANISHED = 24
 TICK_S = 0.5
@@ -33,11 +37,14 @@ class Settings:
 
 
 def copy(settings: Settings, source: str, meanwhile: Callable[[], object]) -> None:
-    """Make every folder equal to that on a host of the other site. Raises OSError, and what ``meanwhile`` raises."""
+    """Make every folder equal to that on a host of the other site. Raises Failed, OSError.
+
+    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising.
+    """
     way = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
-    _forget_replaced()
+    _prune_replaced()
     for name, owner in settings.owners.items():
         argv = (
             *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
@@ -52,19 +59,22 @@ def copy(settings: Settings, source: str, meanwhile: Callable[[], object]) -> No
 
 
 def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> None:
-    with subprocess.Popen(
-        argv, env=environment, stderr=subprocess.PIPE, errors="replace", process_group=0
-    ) as process:
+    # The first copy takes as long as the folder is large; rsync's own --timeout ends one that stalls.
+    with commands.started(argv, FOREVER, env=environment, stdout=None, process_group=0) as process:
         try:
             while process.returncode is None:
                 meanwhile()
-                with suppress(subprocess.TimeoutExpired):
+                with suppress(TimeoutExpired):
                     _, complaint = process.communicate(timeout=TICK_S)
         except BaseException:
+            # Not SIGKILL: rsync removes its temporary files first.
             os.killpg(process.pid, signal.SIGTERM)
+            process.communicate()
             raise
     if process.returncode not in (0, VANISHED):
-        raise OSError(complaint.partition("\n")[0] or f"rsync ended with {process.returncode}")
+        raise Failed(
+            complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
+        )
 
 
 def _for_replaced(name: str, owner: int) -> Path:
@@ -75,9 +85,9 @@ def _for_replaced(name: str, owner: int) -> Path:
     return folder
 
 
-def _forget_replaced() -> None:
+def _prune_replaced() -> None:
     for folder in REPLACED.glob("*"):
-        if folder.name < _hour(time.time() - KEPT_S):
+        if folder.name < _hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
 
 

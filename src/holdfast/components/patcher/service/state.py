@@ -1,30 +1,43 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What the other modules share: the facts of this host, its records on the disk, and running commands."""
+"""What the patcher knows of its host: the facts that the design gives it, and its state on disk."""
 
-import json
-import subprocess
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple, TypeVar
 
-from holdfast.host import files
+from holdfast.host import files, records
+from holdfast.host.errors import Failed
+from holdfast.model.updates import Order, Turn
 
+T = TypeVar("T")
 SETTINGS, STATE = Path("/etc/holdfast/patch"), Path("/var/lib/holdfast/patch")
 LOG = STATE / "log"
-# There from the last look before a turn until its end: operators and other hosts keep off meanwhile.
+# There from the last check before a turn until its end: operators and other hosts keep off meanwhile.
 CLAIM = Path("/run/holdfast-patch/turn")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-Data = dict[str, Any]
+# For a command that neither downloads nor installs anything.
+COMMAND_TIMEOUT_S = 120.0
 
 
-class Failed(Exception):
-    """The work cannot go on; the message says why."""
+class Switchover(NamedTuple):
+    """The command that moves a member's lead to another host."""
+
+    argv: Sequence[str]
+    what: str
+    timeout_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class LocalMember:
+class Drain(NamedTuple):
+    """The commands that take a member out of use and bring it back."""
+
+    out: Sequence[str]
+    back: Sequence[str]
+    settle_s: float
+
+
+class LocalMember(NamedTuple):
     """A member of this host; see `Neighbour` in Holdfast's model."""
 
     name: str
@@ -32,8 +45,8 @@ class LocalMember:
     services: Sequence[str] = ()
     roles: Sequence[str] = ()
     standby_roles: Sequence[str] = ()
-    handover: Data | None = None
-    drain: Data | None = None
+    switchover: Switchover | None = None
+    drain: Drain | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,41 +72,54 @@ class Facts:
         return [name for member in self.members for name in member.services]
 
 
-def read_facts() -> Facts:
-    """Return the facts of this host."""
-    data = json.loads((SETTINGS / "facts.json").read_text())
-    return Facts(**data | {"members": tuple(LocalMember(**each) for each in data["members"])})
+class GivenOrder(NamedTuple):
+    """The order that is being carried out, and when it was given (Unix time)."""
+
+    order: Order
+    given_s: float
 
 
-def load(name: str) -> Data:
-    """Return a record; {} when there is none."""
-    try:
-        return dict(json.loads((STATE / f"{name}.json").read_text()))
-    except FileNotFoundError:
-        return {}
+class Outcome(NamedTuple):
+    """How the last order ended. ``failure``: "" for success."""
+
+    failure: str
+    remedy: str
+    scheduled: bool
 
 
-def save(name: str, record: Data) -> None:
-    """Write a record so that a power cut leaves the old or the new one."""
-    files.replace(STATE / f"{name}.json", json.dumps(record) + "\n")
+def load(kind: type[T], name: str) -> T | None:
+    """Return a state file, None if there is none. Raises Malformed."""
+    with suppress(FileNotFoundError):
+        return records.read(kind, STATE / f"{name}.json")
+    return None
+
+
+def save(name: str, record: object) -> None:
+    """Write a state file."""
+    records.write(STATE / f"{name}.json", record)
 
 
 def forget(name: str) -> None:
-    """Remove a record."""
+    """Remove a state file."""
     files.remove(STATE / f"{name}.json")
+
+
+def last_turn() -> Turn:
+    """Return this host's current or last turn; an empty one if it was never patched."""
+    return load(Turn, "turn") or Turn()
 
 
 @contextmanager
 def unflushed(name: str) -> Iterator[bool]:
     """Run a block whose programs flush nothing, and flush after it. Yields whether a power cut ended it last time."""
     boot = BOOT_ID.read_text()
-    cut = load(name).get("boot", boot) != boot
+    cut = (load(dict[str, str], name) or {}).get("boot", boot) != boot
     if not cut:
         save(name, {"boot": boot})
     try:
         yield cut
     except Failed:
-        # What a cut has left is not mended yet.
+        # What a cut has left is not repaired yet.
         if not cut:
             _flushed(name)
         raise
@@ -110,17 +136,3 @@ def say(text: str) -> None:
     print(text, flush=True)
     with LOG.open("a") as file:
         file.write(f"{text}\n")
-
-
-def run(*argv: str, timeout_s: float = 120.0, cwd: Path | None = None, check: bool = True) -> str:
-    """Return the output of a command. Raises Failed with its last words."""
-    try:
-        done = subprocess.run(
-            argv, stdin=subprocess.DEVNULL, capture_output=True, errors="replace", timeout=timeout_s, cwd=cwd
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise Failed(str(error)) from error
-    if check and done.returncode:
-        words = " / ".join((done.stderr or done.stdout).strip().splitlines()[-6:])
-        raise Failed(f"{' '.join(argv[:3])}: exit code {done.returncode}: {words}")
-    return done.stdout

@@ -4,22 +4,24 @@
 Each phase is written down before it begins and is safe to repeat, so the turn goes on after a reboot or a power cut.
 """
 
-import math
 import signal
 import socket
 import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import replace
+from itertools import zip_longest
 
-from holdfast.host import files
+from holdfast.host import commands, files
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.updates import Order, Phase, Turn, Update
 
-from . import apt, gate, peers, restarts
-from .gate import View
-from .host import CLAIM, Facts, Failed, forget, load, run, save, say
+from . import apt, gate, queries, restarts
+from .gate import ClusterHealth
 from .pending import note_open, pending
+from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, forget, last_turn, save, say
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
@@ -32,35 +34,34 @@ TOUCHED = "holdfast patch --rollback brings the former versions back; holdfast p
 UNTOUCHED = "No update was installed on this host"
 
 
-def work(facts: Facts, order: Order) -> None:
+def work(facts: Facts, given: GivenOrder) -> None:
     """Carry out an order, and write down how it ended."""
-    failure = ""
+    order, failure = given.order, ""
     try:
-        _carry_out(facts, order)
+        _carry_out(facts, given)
     except Exception as error:
         # Whatever went wrong, the host must not stay out of use.
         traceback.print_exc()
         failure = str(error) if isinstance(error, Failed) else repr(error)
-    turn = Turn.of(load("turn"))
+    turn = last_turn()
     if turn.unfinished:
         # The lock stays, so no other host gets the update. What still works here counts for the quorums again.
         _enter(turn, Phase.FAILED)
-        with suppress(Failed):
-            _resume(facts)
+        _resume(facts)
     CLAIM.unlink(missing_ok=True)
     if facts.dcs and not turn.unfinished:
         _unlock(facts, order)
     with suppress(Failed):
         note_open()
     remedy = TOUCHED if turn.unfinished else UNTOUCHED
-    save("result", {"failure": failure, "remedy": remedy, "scheduled": order.scheduled})
+    save("result", Outcome(failure, remedy, order.scheduled))
     forget("order")
 
 
-def _carry_out(facts: Facts, order: Order) -> None:
-    turn = Turn.of(load("turn"))
+def _carry_out(facts: Facts, given: GivenOrder) -> None:
+    order, turn = given.order, last_turn()
     if turn.phase in (Phase.DONE, Phase.FAILED):
-        turn = _begin(facts, order, turn)
+        turn = _begin(facts, given, turn)
     if not turn.unfinished:
         say("nothing to do")
         return
@@ -85,12 +86,13 @@ def _enter(turn: Turn, phase: Phase) -> Turn:
     entered = replace(turn, phase=phase)
     # Downloads and what the scripts of packages wrote: nobody else flushes them, and the next phase counts on them.
     files.flush(*files.SYSTEM)
-    save("turn", asdict(entered))
+    save("turn", entered)
     return entered
 
 
-def _begin(facts: Facts, order: Order, last: Turn) -> Turn:
+def _begin(facts: Facts, given: GivenOrder, last: Turn) -> Turn:
     """Do all that interrupts nobody, and return the new turn; the last one when there is nothing to do."""
+    order = given.order
     earlier = last.updates if order.back or last.unfinished else ()
     fresh = () if order.back else pending().updates if order.scheduled else apt.resolve(order.pinned)
     if not (earlier or fresh or last.unfinished or restarts.outdated() or restarts.reboot_reason()):
@@ -99,7 +101,7 @@ def _begin(facts: Facts, order: Order, last: Turn) -> Turn:
     if not order.back:
         apt.prepare(updates)
     if order.scheduled:
-        _lock(facts)
+        _lock(facts, given.given_s)
     # Claim first, then look: of two hosts that begin at once, at least one sees the other.
     CLAIM.touch()
     if order.back or last.unfinished:
@@ -120,15 +122,18 @@ def merged(earlier: Iterable[Update], fresh: Iterable[Update]) -> tuple[Update, 
     return tuple((found | {each.name: replace(each, old=found.get(each.name, each).old) for each in fresh}).values())
 
 
-def _lock(facts: Facts) -> None:
+def _lock(facts: Facts, given_s: float) -> None:
     """Wait for the lock. Raises Failed when its holder has failed, or the window is over."""
     told = ""
-    while time.time() < load("order")["given_s"] + WINDOW_S:
+    # The window goes by the wall clock: the host may have been off since the order.
+    for _ in polls(FOREVER, LOCK_PAUSE_S):
+        if time.time() >= given_s + WINDOW_S:
+            break
         try:
-            holder = peers.ask_dcs(facts, "lock")["holder"]
+            holder = queries.ask_dcs(facts, "lock")["holder"]
             if holder == facts.host:
                 return
-            why, stopped = f"{holder} has the lock", peers.ask(facts, holder, "progress")["failed"]
+            why, stopped = f"{holder} has the lock", queries.ask(queries.Progress, facts, holder, "progress").failed
         except Failed as error:
             why, stopped = str(error), False
         if stopped:
@@ -136,40 +141,42 @@ def _lock(facts: Facts) -> None:
         if why != told:
             say(f"waiting: {why}")
             told = why
-        time.sleep(LOCK_PAUSE_S)
     raise Failed(f"its turn did not come within {WINDOW_S / 3600:g} hours: {told or 'the host was off'}")
 
 
 def _unlock(facts: Facts, order: Order) -> None:
     """Release the lock if this host has it. When the dcs stays away, the next order does it."""
-    end_s = time.monotonic() + order.timeout_s
-    while time.monotonic() < end_s:
+    for _ in polls(order.timeout_s, LOCK_PAUSE_S):
         with suppress(Failed):
-            peers.ask_dcs(facts, "unlock")
+            queries.ask_dcs(facts, "unlock")
             return
-        time.sleep(LOCK_PAUSE_S)
 
 
 def _leave(facts: Facts, order: Order) -> None:
     """Move roles and customers to the other hosts."""
     begun_s = time.monotonic()
-    view = _wait(facts, math.inf, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
+    view = _wait(facts, FOREVER, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
     if gate.against_leaving(view):
         view = _wait(facts, order.timeout_s, gate.against_leaving)
     leading = {each.component for each in view.members if each.host == facts.host and each.leads}
     for member in facts.members:
-        if member.handover and member.name in leading:
-            say(member.handover["what"])
-            run(*member.handover["argv"], timeout_s=member.handover["timeout_s"])
+        if member.switchover and member.name in leading:
+            say(member.switchover.what)
+            commands.output(member.switchover.argv, member.switchover.timeout_s)
             # Also keeps two interruptions from adding up to one long one.
             _wait(
                 facts,
                 order.timeout_s,
                 lambda now: gate.against_leaving(now) + gate.missing_standbys(now, view.standbys),
             )
-    for drain in (member.drain for member in facts.members if member.drain):
-        run(*drain["out"])
-        time.sleep(drain["settle_s"])
+    for member in facts.members:
+        if member.drain:
+            _drain(member.drain)
+
+
+def _drain(drain: Drain) -> None:
+    commands.output(drain.out, COMMAND_TIMEOUT_S)
+    time.sleep(drain.settle_s)
 
 
 def _restart(facts: Facts, turn: Turn) -> Turn:
@@ -179,15 +186,15 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
     update that keeps a service from starting must show now, at the first host.
     """
     say("stopping the cluster's services on this host")
-    run("systemctl", "daemon-reload")
+    commands.output(("systemctl", "daemon-reload"), COMMAND_TIMEOUT_S)
     for name in reversed(facts.services):
-        run("systemctl", "stop", "--", name, timeout_s=STOP_S, check=False)
+        commands.systemctl("stop", "--", name, timeout_s=STOP_S)
     why = "the update took a reboot, too" if turn.back and turn.rebooted else ""
     why = why or restarts.reboot_reason() or restarts.restart_outdated()
     turn = _enter(replace(turn, rebooted=turn.rebooted or bool(why)), Phase.RETURNING)
     if why:
         say(f"rebooting: {why}")
-        run("systemctl", "reboot", "--check-inhibitors=no")
+        commands.output(("systemctl", "reboot", "--check-inhibitors=no"), COMMAND_TIMEOUT_S)
         signal.pause()
     return turn
 
@@ -195,17 +202,17 @@ def _restart(facts: Facts, turn: Turn) -> Turn:
 def _resume(facts: Facts) -> None:
     """Start all members as a boot does, and end the drains; the gate tells what did not work."""
     if facts.services:
-        run("systemctl", "reset-failed", "--", *facts.services, check=False)
-        run("systemctl", "start", "--no-block", "--", *facts.services, check=False)
+        commands.systemctl("reset-failed", "--", *facts.services)
+        commands.systemctl("start", "--no-block", "--", *facts.services)
     for member in facts.members:
         if member.drain:
-            run(*member.drain["back"], check=False)
+            commands.run(member.drain.back, COMMAND_TIMEOUT_S)
 
 
 def _return(facts: Facts, order: Order, turn: Turn) -> None:
     """Put the host back into use, and wait until it counts again. Raises Failed with the last journal lines."""
 
-    def objections(view: View) -> list[str]:
+    def objections(view: ClusterHealth) -> list[str]:
         wanted = [
             name
             for each in facts.members
@@ -222,13 +229,13 @@ def _return(facts: Facts, order: Order, turn: Turn) -> None:
         _wait(facts, order.timeout_s, objections)
     except Failed as error:
         units = [f"--unit={name}" for name in _idle(facts.services)]
-        journal = run("journalctl", "--no-pager", "--lines=12", *units, check=False) if units else ""
-        raise Failed(f"{error}\n{journal}".strip()) from error
+        journal = commands.run(("journalctl", "--no-pager", "--lines=12", *units), COMMAND_TIMEOUT_S).stdout
+        raise Failed(f"{error}\n{journal if units else ''}".strip()) from error
 
 
 def _idle(services: Sequence[str]) -> list[str]:
-    states = run("systemctl", "is-active", "--", *services, check=False).split()
-    return [name for name, state in zip(services, states, strict=True) if state != "active"]
+    states = commands.systemctl("is-active", "--", *services).stdout.split()
+    return [name for name, state in zip_longest(services, states) if state != "active"]
 
 
 def _sshd(facts: Facts) -> list[str]:
@@ -238,17 +245,22 @@ def _sshd(facts: Facts) -> list[str]:
     return ["sshd does not answer"]
 
 
-def _wait(facts: Facts, limit_s: float, objections: Callable[[View], list[str]]) -> View:
-    """Return the first view without objections. Raises Failed. Time stands still while a member is copied."""
+def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
+    """Return the first view without objections. Raises Failed. The timeout restarts while a member is cloned."""
     begun_s, told = time.monotonic(), ""
-    while found := objections(view := peers.view(facts)):
+
+    def passes() -> ClusterHealth | None:
+        nonlocal begun_s, told
+        if not (found := objections(view := queries.health(facts))):
+            return view
         if any(each.lasting for each in view.members):
             begun_s = time.monotonic()
         elapsed_s = time.monotonic() - begun_s
-        if elapsed_s > limit_s:
-            raise Failed(f"not healthy within {limit_s:g} s: {'; '.join(found)}")
+        if elapsed_s > timeout_s:
+            raise Failed(f"not healthy within {timeout_s:g} s: {'; '.join(found)}")
         if found[0] != told:
             told = found[0]
-            say(f"waiting: {told}" + (f"  {elapsed_s:.0f} s / {limit_s:g} s" if limit_s < math.inf else ""))
-        time.sleep(PAUSE_S)
-    return view
+            say(f"waiting: {told}" + (f"  {elapsed_s:.0f} s / {timeout_s:g} s" if timeout_s < FOREVER else ""))
+        return None
+
+    return wait_until("the cluster's health", passes, FOREVER, PAUSE_S)

@@ -1,0 +1,140 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""What hosts ask each other: one word, answered by a line of JSON. No question makes a host change itself."""
+
+import json
+import socket
+import ssl
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+from holdfast.host import peers, records
+from holdfast.host.dcs import DcsError
+from holdfast.host.errors import Failed
+from holdfast.host.probing import readings
+from holdfast.model.probes import Reading, State
+from holdfast.model.updates import Phase
+
+from . import lock
+from .gate import ClusterHealth, MemberHealth
+from .state import CLAIM, SETTINGS, Facts, last_turn
+
+T = TypeVar("T")
+TLS = SETTINGS / "patch"
+OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
+CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
+
+
+class Progress(NamedTuple):
+    """How far a host is with patching; see `ClusterHealth`. ``members``: only when it was asked for their health."""
+
+    patching: bool
+    failed: bool
+    locked: bool
+    rejected: Sequence[str]
+    members: Sequence[MemberHealth] = ()
+
+
+def health(facts: Facts) -> ClusterHealth:
+    """Ask all hosts how they are."""
+    answers, silent = peers.ask_all(facts.addresses, lambda host: ask(Progress, facts, host, "health"))
+    others = {host: each for host, each in answers.items() if host != facts.host}
+    return ClusterHealth(
+        host=facts.host,
+        members=[replace(member, host=host) for host, each in answers.items() for member in each.members],
+        silent=list(silent.values()),
+        patching=[host for host, each in others.items() if each.patching],
+        failed=[host for host, each in others.items() if each.failed],
+        locked=[host for host, each in answers.items() if each.locked],
+        rejected=frozenset(version for each in answers.values() for version in each.rejected),
+    )
+
+
+def ask_dcs(facts: Facts, question: str) -> dict[str, str]:
+    """Return the answer of the first host of the dcs that has one. Raises Failed."""
+    reasons = []
+    for host in sorted(facts.dcs, key=lambda each: each != facts.host):
+        try:
+            return ask(dict[str, str], facts, host, question)
+        except Failed as error:
+            reasons.append(str(error))
+    raise Failed("; ".join(reasons))
+
+
+def ask(kind: type[T], facts: Facts, host: str, question: str) -> T:
+    """Return the answer of a host. Raises Failed."""
+    try:
+        found = records.dump(_answer(facts, host, question)) if host == facts.host else _call(facts, host, question)
+    except peers.TROUBLE as error:
+        raise Failed(f"{host} does not answer: {error}") from error
+    if "error" in found:
+        raise Failed(f"{host}: {found['error']}")
+    return records.load(kind, found)
+
+
+def _call(facts: Facts, host: str, question: str) -> dict[str, Any]:
+    address = facts.addresses[host]
+    with peers.dial((address, facts.port), address, peers.credentials(TLS), CONNECT_TIMEOUT_S) as link:
+        link.sendall(question.encode())
+        return next(peers.receive(dict[str, Any], link, ANSWER_TIMEOUT_S))
+
+
+def serve(facts: Facts) -> None:
+    """Answer the connection on standard input, if a host of the cluster has made it."""
+    peers.Server(TLS, partial(_reply, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
+
+
+def _reply(facts: Facts, link: ssl.SSLSocket) -> None:
+    certificate: Any = link.getpeercert()
+    for host, address in facts.addresses.items():
+        if ("IP Address", address) in certificate["subjectAltName"]:
+            peers.send(link, _answer(facts, host, link.recv(64).decode(errors="replace")))
+
+
+def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str]:
+    try:
+        match question:
+            case "progress":
+                return _progress()
+            case "health":
+                return _progress(_members(facts))
+            case "lock" if facts.host in facts.dcs:
+                return {"holder": lock.take(facts, asker)}
+            case "unlock" if facts.host in facts.dcs:
+                lock.release(facts, asker)
+                return {}
+    except DcsError as error:
+        return {"error": str(error)}
+    return {"error": "it does not know this question; does holdfast plan show changes?"}
+
+
+def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
+    turn = last_turn()
+    return Progress(
+        patching=CLAIM.exists() or turn.phase not in (Phase.DONE, Phase.FAILED),
+        failed=turn.phase is Phase.FAILED,
+        locked=OPERATORS_LOCK.exists() and bool(OPERATORS_LOCK.read_text()),
+        rejected=[each.pinned for each in turn.updates if turn.back],
+        members=members,
+    )
+
+
+def _members(facts: Facts) -> list[MemberHealth]:
+    found = readings(json.loads(Path(facts.probes).read_text()))
+    return [
+        MemberHealth(
+            component=member.name,
+            host=facts.host,
+            vital=member.vital,
+            state=reading.state,
+            reason=reading.reason,
+            leads=reading.role in member.roles,
+            standby=reading.role in member.standby_roles,
+            lasting=reading.lasting,
+            busy=reading.busy,
+        )
+        for member in facts.members
+        for reading in [found.get(member.name, Reading(State.OK))]
+    ]
