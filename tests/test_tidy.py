@@ -38,6 +38,8 @@ PURE = ("model", "components", "design")
 IMPURE = {"subprocess", "socket", "os", "time", "random", "secrets", "asyncio", "threading", "aiohttp", "asyncssh"}
 # What turns JSON into values; the rest of `host/` is for programs.
 PARSES = {"holdfast.host.records"}
+# It takes `encoded` and `decoded` from there, and asks nobody.
+ENCODES = ("src/holdfast/components/watcher/service/dcs_json.py", "holdfast.host.dcs")
 # The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
 READERS = {"src/holdfast/design/load.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
@@ -45,7 +47,7 @@ PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 DECIDING = {
     f"src/holdfast/components/{component}/service/{name}.py"
     for component, names in {
-        "watcher": ("protocol", "values", "views"),
+        "watcher": ("protocol", "values", "dcs_json"),
         "nginx": ("weighting", "liveness", "views"),
         "galera": ("decision", "metrics", "roles"),
     }.items()
@@ -226,7 +228,7 @@ def test_pure_parts_touch_nothing_outside() -> None:
             if house.layer(each.source) in PURE and house.name(path) not in READERS
             if not is_program(path) or house.name(path) in DECIDING
             if each.target.split(".")[0] in IMPURE or house.layer(each.target) == "host"
-            if each.target not in PARSES
+            if each.target not in PARSES and (house.name(path), each.target) != ENCODES
         ),
         "the same spec must give the same design anywhere: pure parts ask no clock, no disk, no network, no dice",
     )

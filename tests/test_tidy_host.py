@@ -93,6 +93,11 @@ DOES_IT_ITSELF = {
 # Who sleeps in a loop by itself, each with its reason.
 PACES_ITSELF = {
     **DOES_IT_ITSELF,
+    "components/keepalived/service/__main__.py": "checks at a fixed rate, with real-time priority",
+    "components/watcher/service/heartbeats.py": "sleeps until a peer falls silent, then asks at the rate of beats",
+    "components/watcher/service/self_fencing.py": "looks four times as often while a peer is silent",
+    "components/watcher/service/hangs.py": "counts time in slices, so that a pause of this host is no timeout",
+    "components/watcher/service/local_dcs.py": "looks sooner on a suspicion, and rests after it has acted",
     "components/app/service/before_release.py": "a backoff: it announces each pause, and a list of them ends it",
 }
 

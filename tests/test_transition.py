@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.values import Note, Observed, Self, View
+from holdfast.components.watcher.service.values import Note, Observed, Self, Snapshot
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
@@ -182,6 +182,6 @@ def test_a_cluster_is_removed_clients_first_and_the_leader_last(tmp_path: Path) 
 
 
 def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
-    view = View(promises={"b": Note(about="a", under=7, revision=8)})
+    view = Snapshot(promises={"b": Note(about="a", under=7, revision=8)})
     assert decide(Self("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
     assert decide(Self("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"

@@ -11,8 +11,10 @@ import pytest
 from holdfast.components import registry, watcher
 from holdfast.components.watcher.build import MODULES, PACKAGE, settings
 from holdfast.components.watcher.service import fencing, heartbeats
+from holdfast.components.watcher.service.dcs import Dcs
+from holdfast.components.watcher.service.dcs_json import look_request, metrics, snapshot_of, txn_request
 from holdfast.components.watcher.service.protocol import decide
-from holdfast.components.watcher.service.store import Store
+from holdfast.components.watcher.service.settings import Settings
 from holdfast.components.watcher.service.values import (
     Compare,
     Fence,
@@ -20,23 +22,24 @@ from holdfast.components.watcher.service.values import (
     Note,
     Observed,
     Self,
+    Snapshot,
     Standing,
     Sync,
     Txn,
-    View,
 )
-from holdfast.components.watcher.service.views import look_request, metrics, txn_request, view_of
 from holdfast.design.design import make_design
 from holdfast.design.load import load
+from holdfast.host import records
 from holdfast.model.member import Member
 from house import COMPONENTS, ROOT
 from sqlkit import placed
+from watchkit import settings_of
 
 ME = Self("b", ("a", "b", "c"))
 LEAD = Lead("a", 40)
 SYNC = Sync("a", ("b", "c"), 1, 50, '{"leader":"a","quorum":1,"sync_standby":"b,c"}')
 DOUBTS = {name: Note("a", 40, 60) for name in ("b", "c")}
-VIEW = View(LEAD, SYNC, {}, DOUBTS)
+VIEW = Snapshot(LEAD, SYNC, {}, DOUBTS)
 GONE = Observed(frozenset("a"), frozenset("a"), waited=True)
 FENCE = Fence("a", 40)
 
@@ -66,7 +69,7 @@ def test_a_silent_leader_is_doubted_first_and_only_under_its_present_revision() 
         (ME, replace(VIEW, answers={"a": Note("a", 40, 61)}), "answers through the dcs"),
     ],
 )
-def test_it_stays_out_and_says_why(me: Self, view: View, why: str) -> None:
+def test_it_stays_out_and_says_why(me: Self, view: Snapshot, why: str) -> None:
     decision = decide(me, view, None, GONE)
     assert decision.act == "rest"
     assert why in decision.why
@@ -83,7 +86,7 @@ ANSWERED = replace(VIEW, answers={"a": Note("a", 40, 61)})
 FIVE = replace(ME, hosts=tuple("abcde"))
 
 
-def five(quorum: int) -> View:
+def five(quorum: int) -> Snapshot:
     """Five hosts, of which all but the leader vote, and three doubt it."""
     sync = replace(SYNC, voters=tuple("bcde"), quorum=quorum)
     return replace(ANSWERED, sync=sync, doubts={name: Note("a", 40, 60) for name in "bce"})
@@ -108,7 +111,7 @@ def five(quorum: int) -> View:
     ],
 )
 def test_a_leader_that_only_the_dcs_reaches_gives_the_lead_up_when_commits_are_stuck(
-    me: Self, view: View, act: str
+    me: Self, view: Snapshot, act: str
 ) -> None:
     accused = replace(me, name="a")
     assert decide(accused, view, None, Observed(isolated=True)).act == act
@@ -179,14 +182,14 @@ def test_an_unused_fence_ends_in_time() -> None:
 )
 def test_a_fence_that_deposed_stands_until_the_old_host_is_a_replica(there: Standing | None, act: str) -> None:
     standings = {"b": Standing("replica", "streaming", 2, 85), "c": Standing("primary", "running", 2, 85)}
-    view = View(Lead("c", 80), replace(SYNC, leader="c"), standings | ({"a": there} if there else {}))
+    view = Snapshot(Lead("c", 80), replace(SYNC, leader="c"), standings | ({"a": there} if there else {}))
     assert decide(ME, view, FENCE, Observed()).act == act
 
 
 @pytest.mark.parametrize(("own", "act"), [(1, "unfence"), (2, "rest")])
 def test_a_leader_that_took_its_key_again_is_believed_unless_a_later_timeline_is_known(own: int, act: str) -> None:
     standings = {"b": Standing("replica", "streaming", own, 85), "a": Standing("primary", "running", 1, 85)}
-    assert decide(ME, View(Lead("a", 80), SYNC, standings), FENCE, Observed()).act == act
+    assert decide(ME, Snapshot(Lead("a", 80), SYNC, standings), FENCE, Observed()).act == act
 
 
 def test_a_promise_without_a_fence_is_kept() -> None:
@@ -211,7 +214,7 @@ def answer(*pairs: dict[str, str]) -> dict[str, Any]:
 
 def test_a_look_is_read() -> None:
     member = '{"role":"replica","state":"streaming","timeline":3,"xlog_location":1}'
-    found = view_of(
+    found = snapshot_of(
         {
             "responses": [
                 answer(pair("/db/leader", "a", 40)),
@@ -225,11 +228,11 @@ def test_a_look_is_read() -> None:
         "/our/",
     )
     standing = {"b": Standing("replica", "streaming", 3, 77)}
-    assert found == View(LEAD, SYNC, standing, {"b": Note("a", 40, 60)}, {}, {}, paused=True)
+    assert found == Snapshot(LEAD, SYNC, standing, {"b": Note("a", 40, 60)}, {}, {}, paused=True)
 
 
 def test_an_empty_store_shows_nobody() -> None:
-    assert view_of({"responses": [answer()] * 5}, "/db/", "/our/") == View()
+    assert snapshot_of({"responses": [answer()] * 5}, "/db/", "/our/") == Snapshot()
 
 
 def test_a_look_is_one_transaction_over_all_keys() -> None:
@@ -267,7 +270,7 @@ def test_the_fence_cuts_one_direction_only() -> None:
 
 
 def test_a_stop_of_this_host_is_not_held_against_the_others() -> None:
-    found = heartbeats.Heartbeats({"name": "b", "hosts": {"a": "10.0.0.1", "b": "10.0.0.2"}, "port": 7901})
+    found = heartbeats.Heartbeats(settings_of("b"))
     found.heard["a"] -= 5.0
     assert found.silent(4.0) == {"a"}
     found.forgive(4.5)
@@ -311,11 +314,11 @@ def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:
     assert sorted(found["store"]["far"]) == ["https://10.77.0.11:2379", "https://10.77.0.13:2379"]
     assert found["synchronous"] is True
     assert found["database"]["prefix"] == "/holdfast/shop/"
+    assert records.dump(records.load(Settings, found)) | {"program": found["program"]} == found
 
 
 def test_after_a_sleep_another_member_of_the_dcs_is_asked_than_the_one_that_slept_too() -> None:
-    dcs = {"gateway": "/v3", "endpoints": ["a", "b", "c"]}
-    store = Store({"store": dcs, "database": {"prefix": "/p/"}, "ours": "/o/"}, ssl.create_default_context())
+    store = Dcs(settings_of(), ssl.create_default_context())
     for _ in range(2):
         store.leave_nearest()
         assert store.endpoints == ["b", "c", "a"]

@@ -16,10 +16,12 @@ import pytest
 
 from holdfast.components.watcher.readings import read_watch
 from holdfast.components.watcher.service import hangs, killing
-from holdfast.components.watcher.service.local import COLLECTED_S, Local, until_collected
+from holdfast.components.watcher.service.crashes import COLLECTED_S, until_collected
+from holdfast.components.watcher.service.local import Local
 from holdfast.components.watcher.service.protocol import role_of
-from holdfast.components.watcher.service.values import DatabaseRole, Lead, Self, Sync, View
+from holdfast.components.watcher.service.values import DatabaseRole, Lead, Self, Snapshot, Sync
 from holdfast.model.probes import Output, State
+from watchkit import settings_of
 
 NOW = 1000.0
 LEADER = DatabaseRole("a", leads=True, spare=True, at=NOW - 1)
@@ -81,7 +83,7 @@ def test_it_is_killed_at_most_once_in_five_minutes(tmp_path: Path, monkeypatch: 
 def test_what_a_database_is_to_the_cluster(
     me: str, voters: tuple[str, ...], quorum: int, leads: bool, spare: bool
 ) -> None:
-    view = View(Lead("a", 4), Sync("a", voters, quorum, 5))
+    view = Snapshot(Lead("a", 4), Sync("a", voters, quorum, 5))
     assert role_of(Self(me, ("a", "b", "c")), view, NOW) == DatabaseRole("a", leads, spare, at=NOW)
 
 
@@ -90,7 +92,7 @@ def test_what_a_database_is_to_the_cluster(
 
 def local_at(path: Path, pid: int = 1) -> Local:
     made = Local.__new__(Local)
-    made.settings = {"database": {"socket": str(path), "knock": KNOCK.hex()}}
+    made.settings = settings_of(socket=str(path), knock=KNOCK.hex())
     made.pid = pid
     return made
 
@@ -140,7 +142,7 @@ class Bench:
     """A local database as the guards see it, that notes what is said."""
 
     def __init__(self, folder: Path) -> None:
-        self.settings = {"database": {"pid_file": str(folder / "pid")}}
+        self.settings = settings_of(pid_file=str(folder / "pid"))
         self.role = replace(LEADER, at=time.monotonic())
         self.unanswered: dict[str, tuple[float, str]] = {}
         self.kills = 0

@@ -9,10 +9,12 @@ from typing import Any, cast
 import pytest
 
 from holdfast.components.watcher.service import local_dcs
-from holdfast.components.watcher.service.fencing import FenceError
 from holdfast.components.watcher.service.local import Local
 from holdfast.components.watcher.service.local_dcs import connected, rules, sent_to, turn_back
+from holdfast.components.watcher.service.settings import DcsSettings
 from holdfast.components.watcher.service.values import DatabaseRole
+from holdfast.host.errors import Failed
+from watchkit import settings_of
 
 B, C = ("10.78.3.12", 2379), ("10.78.3.13", 2379)
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode"
@@ -60,8 +62,8 @@ class Host:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
         self.away, self.well, self.loaded, self.said = frozenset({B}), True, list[str](), list[str]()
         self.looks, self.slept, self.stubborn, self.strays_at = 0, list[float](), False, set[int]()
-        store = {"near": "https://127.0.0.1:2379", "far": ["https://10.78.3.12:2379", "https://10.78.3.13:2379"]}
-        settings = {"store": store, "database": {"pid_file": str(tmp_path / "postmaster.pid")}}
+        store = DcsSettings("", [], "https://127.0.0.1:2379", ["https://10.78.3.12:2379", "https://10.78.3.13:2379"])
+        settings = settings_of(pid_file=str(tmp_path / "postmaster.pid"))._replace(store=store)
         self.local = Local(settings, cast("Any", None), self.said.append)
         self.local.role = DatabaseRole(at=time.monotonic(), leader="c")
         monkeypatch.setattr(local_dcs, "asked", lambda *_: self.away)
@@ -129,7 +131,7 @@ def test_a_host_without_a_member_of_its_own_has_nowhere_to_turn_to(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     host = Host(monkeypatch, tmp_path)
-    host.local.settings["store"]["near"] = ""
+    host.local.settings = host.local.settings._replace(store=host.local.settings.store._replace(near=""))
     local_dcs.keep_manager_local(host.local)
     assert host.loaded == []
 
@@ -138,7 +140,7 @@ def test_rules_that_cannot_be_loaded_are_told_and_end_nothing(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     def fails(_text: str) -> None:
-        raise FenceError("no such table")
+        raise Failed("no such table")
 
     host = Host(monkeypatch, tmp_path)
     monkeypatch.setattr(local_dcs, "load_rules", fails)

@@ -10,8 +10,8 @@ from holdfast.components.watcher.service import self_fencing
 from holdfast.components.watcher.service.fencing import removal
 from holdfast.components.watcher.service.heartbeats import GONE_S, NAMED_S, ODD_S, Heartbeats
 from holdfast.components.watcher.service.self_fencing import ALONE_S, TABLE, SelfFencing, rules
+from watchkit import settings_of
 
-HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
 NOW = 1000.0
 
 
@@ -46,15 +46,8 @@ class Place:
         self.said: list[str] = []
         monkeypatch.setattr("holdfast.components.watcher.service.heartbeats.time", self.clock)
         monkeypatch.setattr(self_fencing, "load_rules", self.loaded.append)
-        self.heartbeats = Heartbeats({"name": "a", "hosts": HOSTS, "port": 7901})
-        settings = {
-            "database": {
-                "port": 5432,
-                "status_path": "/patroni",
-                "recovering": ": startup",
-                "pid_file": str(folder / "postmaster.pid"),
-            }
-        }
+        settings = settings_of(pid_file=str(folder / "postmaster.pid"))
+        self.heartbeats = Heartbeats(settings)
         self.own = SelfFencing(settings, self.heartbeats, self.database, self.said.append)  # type: ignore[arg-type]
 
     def leads(self) -> None:

@@ -14,8 +14,9 @@ from typing import Any, cast
 
 import pytest
 
-from holdfast.components.watcher.service import local as local_host
+from holdfast.components.watcher.service import crashes
 from holdfast.components.watcher.service.local import Line, Local
+from watchkit import settings_of
 
 
 class Manager(BaseHTTPRequestHandler):
@@ -47,7 +48,7 @@ def a_manager() -> Iterator[ThreadingHTTPServer]:
 def guarded(port: int, lines: list[Line]) -> tuple[Local, list[str]]:
     """What a guard knows of a database whose manager listens on a port; ``lines``: all that it opens."""
     said: list[str] = []
-    local = Local({"database": {"wake_path": "/config", "unit": "none.service"}}, cast("Any", None), said.append)
+    local = Local(settings_of(), cast("Any", None), said.append)
 
     def line() -> Line:
         lines.append(http.client.HTTPConnection("127.0.0.1", port, timeout=5))
@@ -74,25 +75,25 @@ def test_a_manager_is_woken_over_a_line_that_was_open_before_its_database_died()
         local, said = guarded(server.server_port, lines)
         pidfd = os.pidfd_open(child.pid)
         kill_when(child, lambda: bool(lines) and lines[0].sock is not None)
-        line = local_host._until_dead(local, pidfd)
+        line = crashes._until_dead(local, pidfd)
         os.close(pidfd)
         assert line is lines[0]
         caller = line.sock.getsockname()
-        local_host._wake(local, child.pid, time.monotonic(), line)
+        crashes._wake(local, child.pid, time.monotonic(), line)
         assert server.asked == [caller]  # type: ignore[attr-defined]
         assert "was woken after" in said[0]
         assert len(lines) == 1
 
 
 def test_a_line_that_the_manager_closed_is_opened_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(local_host, "LINE_AGAIN_S", 0.01)
+    monkeypatch.setattr(crashes, "LINE_AGAIN_S", 0.01)
     monkeypatch.setattr(Manager, "timeout", 0.1)
     lines: list[Line] = []
     with a_manager() as server, subprocess.Popen(["sleep", "60"]) as child:
         local, _ = guarded(server.server_port, lines)
         pidfd = os.pidfd_open(child.pid)
         kill_when(child, lambda: len(lines) > 1)
-        local_host._until_dead(local, pidfd)
+        crashes._until_dead(local, pidfd)
         os.close(pidfd)
         assert len(lines) > 1
         assert all(each.sock is None for each in lines[:-1]), "one at a time"
@@ -107,10 +108,10 @@ def test_without_a_line_and_without_a_manager_it_says_so_and_goes_on() -> None:
         local, said = guarded(port, lines)
         pidfd = os.pidfd_open(child.pid)
         child.kill()
-        line = local_host._until_dead(local, pidfd)
+        line = crashes._until_dead(local, pidfd)
         os.close(pidfd)
     assert line is None
-    local_host._wake(local, child.pid, time.monotonic(), line)
+    crashes._wake(local, child.pid, time.monotonic(), line)
     assert "could not be woken: " in said[0]
     assert "refused" in said[0]
 
@@ -118,9 +119,9 @@ def test_without_a_line_and_without_a_manager_it_says_so_and_goes_on() -> None:
 def test_who_tells_of_a_death_goes_before_others_where_the_kernel_knows_of_sessions(tmp_path: Path) -> None:
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "autogroup").write_text("/autogroup-12 nice 0\n")
-    local_host.put_first(7, tmp_path)
-    local_host.put_first(8, tmp_path)
-    assert (tmp_path / "7" / "autogroup").read_text() == f"{local_host.FIRST_NICE}\n"
+    crashes.put_first(7, tmp_path)
+    crashes.put_first(8, tmp_path)
+    assert (tmp_path / "7" / "autogroup").read_text() == f"{crashes.FIRST_NICE}\n"
     assert not (tmp_path / "8").exists()
 
 
@@ -134,6 +135,6 @@ def test_a_kernel_that_takes_one_change_at_a_time_is_asked_again(monkeypatch: py
         return 4
 
     monkeypatch.setattr(Path, "write_text", write_text)
-    monkeypatch.setattr(local_host, "NEW_PID_S", 0.001)
-    local_host.put_first(7)
+    monkeypatch.setattr(crashes, "NEW_PID_S", 0.001)
+    crashes.put_first(7)
     assert refused == ["/proc/7/autogroup"] * 3

@@ -29,10 +29,10 @@ from holdfast.components.watcher.service.values import (
     Note,
     Observed,
     Self,
+    Snapshot,
     Standing,
     Sync,
     Txn,
-    View,
 )
 
 LEADER = "a"
@@ -40,7 +40,7 @@ LEADER = "a"
 ACTS = ("fence", "promise", "depose", "retract", "unfence")
 # A linked list of names of steps, the last one outermost.
 Path = tuple[Any, ...]
-Decide = Callable[[Self, View, Fence | None, Observed], Decision]
+Decide = Callable[[Self, Snapshot, Fence | None, Observed], Decision]
 
 
 class Bounds(NamedTuple):
@@ -363,7 +363,7 @@ def _decided(bounds: Bounds, name: str, seen: Seen, fence: Fence | None, secured
     return bounds.decider(me, _view(bounds, name, seen), fence, observed)
 
 
-def _view(bounds: Bounds, name: str, seen: Seen) -> View:
+def _view(bounds: Bounds, name: str, seen: Seen) -> Snapshot:
     """Return what a look into the dcs shows; everybody doubts the old leader, as the adversary wants."""
     lead, sync, promises, ruled, late = seen
     doubts = {each: Note(lead.name, lead.revision, 1) for each in bounds.voters} if lead else {}
@@ -373,4 +373,4 @@ def _view(bounds: Bounds, name: str, seen: Seen) -> View:
     }
     if ruled >= 0:
         standings[bounds.voters[ruled]] = Standing("primary", "running", 2, 0)
-    return View(lead, sync, standings, doubts, {}, dict(zip(bounds.voters, promises, strict=True)))
+    return Snapshot(lead, sync, standings, doubts, {}, dict(zip(bounds.voters, promises, strict=True)))

@@ -15,8 +15,8 @@ from holdfast.model.terms import DcsTerms
 # The name of the Python package as it is on the servers.
 PACKAGE = "holdfast_watch"
 MODULES = (
-    *("__init__", "__main__", "fencing", "hangs", "heartbeats", "killing", "local", "local_dcs", "place"),
-    *("protocol", "self_fencing", "store", "values", "views", "watcher"),
+    *("__init__", "__main__", "crashes", "dcs", "dcs_json", "fencing", "hangs", "heartbeats", "killing", "local"),
+    *("local_dcs", "protocol", "self_fencing", "settings", "values", "watcher"),
 )
 # Below this nobody could outvote the leader's host.
 HOSTS_MIN = 3
@@ -101,7 +101,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("python3"),
         Package("nftables"),
         Directory(LIBRARY),
-        *programs(),
+        *package(__package__, PACKAGE, MODULES),
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
@@ -109,11 +109,6 @@ def build(context: Context) -> tuple[Part, ...]:
         _restarting(names, f"/etc/systemd/system/{names.unit}", unit),
         Unit(names.unit, verify=("python3", "-I", "-m", "json.tool", names.settings, "/dev/null")),
     )
-
-
-def programs() -> tuple[Part, ...]:
-    """Return the program that all services of a host share."""
-    return package(__package__, PACKAGE, MODULES)
 
 
 def _certificates(names: Names, host: str) -> Iterable[File]:
@@ -136,7 +131,7 @@ def _restarting(names: Names, path: str, content: str) -> File:
 
 
 def settings(context: Context) -> dict[str, object]:
-    """Return all that the service must know."""
+    """Return the fields of `Settings` in `service/settings.py`."""
     databases, own = context.bound(FailoverTerms), names_of(context.layer)
     near, far = _endpoints(context)
     return {
@@ -144,7 +139,7 @@ def settings(context: Context) -> dict[str, object]:
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": own.port,
         # The service restarts with it.
-        "program": digest(programs()),
+        "program": digest(package(__package__, PACKAGE, MODULES)),
         # With asynchronous replication no promise of replicas can bind the leader.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
         "ours": f"/holdfast-watch/{context.spec.name}{own.own}/",

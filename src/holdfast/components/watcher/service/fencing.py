@@ -6,28 +6,31 @@ this one stay open, so it can come back as a replica: its dcs member, its API ca
 begin there.
 """
 
-import json
 import os
 import signal
-import subprocess
-import time
+from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
-from holdfast.host import files
+from holdfast.host import commands, files, records
+from holdfast.host.waiting import holds_within
 
-from .place import STATE, table
+from .settings import COMMAND_TIMEOUT_S, STATE, Database, table
 from .values import Fence
 
-Json = dict[str, Any]
 NFT = "/usr/sbin/nft"
 TABLE = table("fence")
 FILE = STATE / "fence.json"
-END_S = 0.4
+STOP_TIMEOUT_S = 0.4
 
 
-class FenceError(Exception):
-    """The rules could not be loaded or removed; says why."""
+class SavedFence(NamedTuple):
+    """A `Fence` on disk. ``since``: Unix time."""
+
+    target: str
+    under: int
+    asked: int
+    since: float
 
 
 def load() -> tuple[Fence, float] | None:
@@ -35,22 +38,18 @@ def load() -> tuple[Fence, float] | None:
 
     A file that cannot be read counts as none: the promise in the dcs brings the fence back.
     """
-    try:
-        data = json.loads(FILE.read_text())
-        return Fence(data["target"], data["under"], data["asked"]), data["since"]
-    except (FileNotFoundError, ValueError, KeyError):
-        return None
+    saved = records.read_or(SavedFence, FILE, None)
+    return (Fence(saved.target, saved.under, saved.asked), saved.since) if saved else None
 
 
 def save(fence: Fence, since: float) -> None:
     """Write a fence down so that it survives a power cut."""
-    data = {"target": fence.target, "under": fence.under, "asked": fence.asked, "since": since}
-    files.replace(FILE, json.dumps(data))
+    records.write(FILE, SavedFence(fence.target, fence.under, fence.asked, since))
 
 
-def raise_up(address: str, database: Json) -> None:
-    """Load the rules, in one transaction. Raises FenceError."""
-    load_rules(rules(address, int(database["port"]), int(database["api_port"])))
+def enforce(address: str, database: Database) -> None:
+    """Load the rules, in one transaction. Raises Failed."""
+    load_rules(rules(address, database.port, database.api_port))
 
 
 def rules(address: str, port: int, api_port: int) -> str:
@@ -66,16 +65,14 @@ def rules(address: str, port: int, api_port: int) -> str:
     )
 
 
-def stands(address: str) -> bool:
+def is_enforced(address: str) -> bool:
     """Return whether the kernel has the rules against this address."""
-    done = subprocess.run(
-        [NFT, "list", "table", "inet", TABLE], capture_output=True, text=True, timeout=5, check=False
-    )
-    return done.returncode == 0 and f"ip daddr {address} " in done.stdout and f"ip saddr {address} " in done.stdout
+    done = commands.run((NFT, "list", "table", "inet", TABLE), COMMAND_TIMEOUT_S)
+    return done.ok and f"ip daddr {address} " in done.stdout and f"ip saddr {address} " in done.stdout
 
 
-def take_down() -> None:
-    """Remove the rules, then what is written down. Raises FenceError."""
+def lift() -> None:
+    """Remove the rules, then what is written down. Raises Failed."""
     load_rules(removal(TABLE))
     files.remove(FILE)
 
@@ -86,30 +83,21 @@ def removal(table: str) -> str:
 
 
 def load_rules(text: str) -> None:
-    """Load rules into the kernel in one transaction. Raises FenceError and SubprocessError."""
-    done = subprocess.run([NFT, "-f", "-"], input=text, capture_output=True, text=True, timeout=5, check=False)
-    if done.returncode:
-        raise FenceError(done.stderr.strip() or f"nft ended with {done.returncode}")
+    """Load rules into the kernel in one transaction. Raises Failed."""
+    commands.output((NFT, "-f", "-"), COMMAND_TIMEOUT_S, feed=text)
 
 
-def end_receivers(word: str) -> bool:
-    """End the processes that stream from a leader, and return whether those that ran are gone.
+def stop_receivers(word: str) -> bool:
+    """Stop the WAL receivers, and return whether those that ran are gone.
 
-    What such a process has received it writes to the log before it ends. The engine starts another, which the fence
+    What such a process has received it writes to the WAL before it ends. The engine starts another, which the fence
     turns away.
     """
     found = titled(word)
     for pid in found:
-        try:
+        with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
-        except ProcessLookupError:
-            continue
-    until = time.monotonic() + END_S
-    while any(Path(f"/proc/{pid}").exists() for pid in found):
-        if time.monotonic() > until:
-            return False
-        time.sleep(0.005)
-    return True
+    return holds_within(lambda: not any(Path(f"/proc/{pid}").exists() for pid in found), STOP_TIMEOUT_S, 0.005)
 
 
 def titled(word: str) -> tuple[int, ...]:

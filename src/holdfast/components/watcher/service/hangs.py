@@ -8,25 +8,24 @@ A database that hangs is killed with all its processes. Its manager takes that f
 acknowledged is on its disk and on a replica's.
 """
 
-import json
 import os
 import socket
-import subprocess
 import time
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+
+from holdfast.host import commands, records
 
 from . import killing
 from .local import Local
-from .place import STATE
+from .settings import COMMAND_TIMEOUT_S, STATE
 from .values import DatabaseRole
 
-Json = dict[str, Any]
 # A process that greets nobody for so long hangs: more than twice the 2 s that a starved host must be forgiven. Then a
 # fresh connection is given one more second.
 KNOCK_EVERY_S, HUNG_S, AGAIN_S = 1.0, 5.0, 1.0
-# Patience is spent in slices: a stop of this very program (a paused machine) costs one slice and no more.
+# The timeout is counted in slices: a stop of this very program (a paused machine) costs one slice and no more.
 SLICE_S = 0.25
 # Slow answers and refusals are answers to a login, only silence counts.
 LOGIN_EVERY_S, LOGIN_AGAIN_S, LOGIN_S, LOGIN_FAILS = 10.0, 0.5, 5.0, 3
@@ -37,6 +36,13 @@ OLD_S = 6.0
 # When it hangs again at once, killing does not help.
 KILL_EVERY_S = 300.0
 FILE = STATE / "killed.json"
+
+
+class Kill(NamedTuple):
+    """When (Unix time) and why the database was killed."""
+
+    at: float
+    why: str
 
 
 def spared(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
@@ -54,12 +60,11 @@ def spared(role: DatabaseRole, now: float, killed_ago_s: float) -> str:
     return ""
 
 
-def last_kill() -> Json | None:
-    """Return when (seconds of the epoch) and why the database was killed last; None for never."""
+def last_kill() -> Kill | None:
+    """Return the last kill; None if there was none, or its record cannot be read."""
     try:
-        found: Json = json.loads(FILE.read_text())
-        return {"at": float(found["at"]), "why": str(found["why"])}
-    except (OSError, ValueError, KeyError, TypeError):
+        return records.read(Kill, FILE)
+    except (OSError, records.Malformed):
         return None
 
 
@@ -67,7 +72,7 @@ def killed_ago_s() -> float:
     """Return how long ago the database was killed, also by an earlier process of this service."""
     last = last_kill()
     # A clock that was set back must not forbid it for ever.
-    return abs(time.time() - last["at"]) if last else KILL_EVERY_S
+    return abs(time.time() - last.at) if last else KILL_EVERY_S
 
 
 # Greetings
@@ -84,9 +89,9 @@ def guard_greetings(local: Local) -> None:
             kill(local, pid, "greeting", f"has greeted nobody for {HUNG_S + AGAIN_S:g} s")
 
 
-def greets(local: Local, pid: int, patience_s: float) -> bool:
+def greets(local: Local, pid: int, timeout_s: float) -> bool:
     """Return whether the database answers its first question in time, or is another process by now."""
-    database, left_s = local.settings["database"], patience_s
+    database, left_s = local.settings.database, timeout_s
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as call:
         call.settimeout(SLICE_S)
         asked = False
@@ -94,8 +99,8 @@ def greets(local: Local, pid: int, patience_s: float) -> bool:
             begun = time.monotonic()
             try:
                 if not asked:
-                    call.connect(database["socket"])
-                    call.sendall(bytes.fromhex(database["knock"]))
+                    call.connect(database.socket)
+                    call.sendall(bytes.fromhex(database.knock))
                     asked = True
                 call.recv(1)
             except (BlockingIOError, TimeoutError):
@@ -129,11 +134,7 @@ def guard_logins(local: Local) -> None:
 
 def logs_in(local: Local) -> bool:
     """Return whether a login with a tiny write comes to an end, whatever it is."""
-    try:
-        subprocess.run([local.settings["database"]["login"]], capture_output=True, timeout=LOGIN_S, check=False)
-    except subprocess.TimeoutExpired:
-        return False
-    return True
+    return not commands.run((local.settings.database.login,), LOGIN_S).timed_out
 
 
 # What is done about it
@@ -159,7 +160,7 @@ def kill(local: Local, pid: int, question: str, what: str) -> bool:
     _note(why)
     local.kills += 1
     local.say(why)
-    local.say(killing.end(pid, Path(local.settings["database"]["pid_file"])))
+    local.say(killing.end(pid, Path(local.settings.database.pid_file)))
     return True
 
 
@@ -170,14 +171,14 @@ def _hope(role: DatabaseRole) -> str:
 def _note(why: str) -> None:
     STATE.mkdir(parents=True, exist_ok=True)
     # Not flushed: the disk may be what hangs, and this only tells people why.
-    FILE.write_text(json.dumps({"at": time.time(), "why": why}))
+    FILE.write_text(records.text(Kill(time.time(), why)))
 
 
 def slow_host() -> str:
     """Return in words what is slow about this host, "" for nothing: then silence says nothing about the database."""
     begun = time.monotonic()
     # This service is favoured by the scheduler; what it starts here is less so than the database.
-    subprocess.run(["nice", "-n", "15", "true"], check=False)
+    commands.run(("nice", "-n", "15", "true"), COMMAND_TIMEOUT_S)
     if time.monotonic() - begun > SLOW_S:
         return "this host has no time for any program"
     begun = time.monotonic()
@@ -198,12 +199,12 @@ def _writes() -> bool:
     return True
 
 
-def hang_status(local: Local) -> Json:
+def hang_status(local: Local) -> dict[str, Any]:
     """Return what the status says: about a hang now, and about the last kill."""
     hang, last = next(iter(local.unanswered.copy().values()), None), last_kill()
     return {
         "hang": {"since": _iso(hang[0]), "why": hang[1]} if hang else None,
-        "killed": {"at": last["at"], "since": _iso(last["at"]), "why": last["why"]} if last else None,
+        "killed": {"at": last.at, "since": _iso(last.at), "why": last.why} if last else None,
     }
 
 

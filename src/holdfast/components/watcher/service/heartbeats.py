@@ -1,17 +1,16 @@
 """Who is alive: datagrams to and from every peer, and two further questions to one that has fallen silent."""
 
 import http.client
-import json
 import selectors
 import socket
 import ssl
 import threading
 import time
-from typing import Any
 
 from holdfast.host.peers import ask, connect
 
-Json = dict[str, Any]
+from .settings import Settings
+
 # Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.
 BEAT_S = 0.1
 # Silence that is worth two more questions; that is worth a doubt in the dcs; that is worth acting upon. A stop of
@@ -36,10 +35,10 @@ class Heartbeats:
     ``odd``: set while a peer is silent or no majority is reached; who looks into that can sleep until then.
     """
 
-    def __init__(self, settings: Json) -> None:
-        self.name: str = settings["name"]
-        self.peers: dict[str, str] = {k: v for k, v in settings["hosts"].items() if k != settings["name"]}
-        self.address, self.port = settings["hosts"][settings["name"]], settings["port"]
+    def __init__(self, settings: Settings) -> None:
+        self.name = settings.name
+        self.peers = {k: v for k, v in settings.hosts.items() if k != settings.name}
+        self.address, self.port = settings.hosts[settings.name], settings.port
         self.heard = dict.fromkeys(self.peers, time.monotonic())
         self.named, self.reached = dict(self.heard), dict(self.heard)
         self.alone = False
@@ -191,16 +190,16 @@ def _is_alive(address: str, port: int) -> bool:
         return False
 
 
-def question_database(heartbeats: Heartbeats, settings: Json, context: ssl.SSLContext) -> None:
+def question_database(heartbeats: Heartbeats, settings: Settings, context: ssl.SSLContext) -> None:
     """Ask the database's own API of silent peers, for ever: the host lives even if our service hangs there.
 
     The fenced host (``unasked``) is not asked: our own fence refuses these connections.
     """
-    database = settings["database"]
+    database = settings.database
     while heartbeats.odd.wait():
         for name in heartbeats.silent(ODD_S):
-            url = f"https://{heartbeats.peers[name]}:{database['api_port']}"
-            if name == heartbeats.unasked or not _answers(url, database["status_path"], context):
+            url = f"https://{heartbeats.peers[name]}:{database.api_port}"
+            if name == heartbeats.unasked or not _answers(url, database.status_path, context):
                 continue
             # The fence may have been raised meanwhile.
             if name != heartbeats.unasked:
@@ -212,10 +211,8 @@ def _answers(url: str, path: str, context: ssl.SSLContext) -> bool:
     connection = connect(url, context, ASK_S)
     try:
         ask(connection, "GET", path)
-    except json.JSONDecodeError:
-        return True
     except ValueError:
-        # A bad status is an answer, too.
+        # A bad status or body is an answer, too.
         return True
     except (OSError, http.client.HTTPException):
         return False

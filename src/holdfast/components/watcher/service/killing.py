@@ -8,7 +8,10 @@ import os
 import select
 import signal
 import time
+from contextlib import suppress
 from pathlib import Path
+
+from holdfast.host.waiting import holds_within
 
 # A process that runs is stopped at once; one that waits for its disk is not waited for.
 STOP_S, END_S = 0.3, 5.0
@@ -53,9 +56,7 @@ def works_in(pid: int, folder: Path) -> bool:
 def _halt(pid: int, pidfd: int) -> None:
     """Stop a process, so that it starts no other while its children are counted."""
     _send(pidfd, signal.SIGSTOP)
-    until = time.monotonic() + STOP_S
-    while _field(pid, "State:")[:1] not in ("T", "t", "Z", "") and time.monotonic() < until:
-        time.sleep(0.002)
+    holds_within(lambda: _field(pid, "State:")[:1] in ("T", "t", "Z", ""), STOP_S, interval_s=0.002)
 
 
 def _children(pid: int) -> dict[int, int]:
@@ -88,10 +89,8 @@ def _field(pid: int, name: str) -> str:
 
 
 def _send(pidfd: int, what: signal.Signals) -> None:
-    try:
+    with suppress(ProcessLookupError):
         signal.pidfd_send_signal(pidfd, what)
-    except ProcessLookupError:
-        return
 
 
 def _wait(processes: dict[int, int]) -> list[int]:

@@ -1,30 +1,32 @@
-"""The database's manager asks the dcs member of its own host, whenever that one is well.
+"""Keeps the database's manager on this host's dcs member, and the dcs's leader off the database leader's host.
 
-While its own member does not answer in time, as during an election of the dcs, it asks another host's, and then stays
-there. When that host dies, it waits nearly 2 s for an answer that does not come. A replica that waits so does not
-follow the new leader, and commits wait for it. There is no request for "come back"; but when a connection is refused,
-it asks the next member, its own host's first.
+When its own member does not answer in time, as during an election of the dcs, the manager asks another host's, and
+stays there. When that host dies, it waits nearly 2 s for an answer that does not come. A replica that waits so does
+not follow the new leader, and commits wait for it. There is no request for "come back"; but when a connection is
+refused, it asks the next member, its own host's first.
 """
 
-import http.client
 import socket
-import subprocess
 import sys
 import time
-from base64 import b64encode
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from .fencing import FenceError, load_rules, removal
-from .hangs import OLD_S
-from .local import Local, ask_store
-from .place import table
+from holdfast.host import commands
+from holdfast.host.dcs import Data, ask_once, encoded
+from holdfast.host.errors import Failed
+from holdfast.host.peers import TROUBLE
 
-Json = dict[str, Any]
+from .fencing import load_rules, removal
+from .hangs import OLD_S
+from .local import API_S, Local
+from .settings import COMMAND_TIMEOUT_S, Settings, table
+
 TABLE = table("local_dcs")
 CONNECTIONS = Path("/proc/net/tcp")
 ESTABLISHED = "01"
+STATUS = "/maintenance/status"
 SOCKETS = ("ss", "-HtnieO", "state", "established")
 # It asks once a second.
 LATELY_MS = 1800
@@ -37,11 +39,13 @@ REFUSED_S = 2
 WELL_S = 0.5
 # If it was in vain, do not insist.
 REST_S = 30.0
+# The dcs's leader is moved when both leaders have been here for a while, as right after a failover all is in motion.
+LEADER_EVERY_S, MOVE_EVERY_S = 4.0, 60.0
 
 
 def keep_manager_local(local: Local) -> None:
     """Turn the manager back to its own host's dcs member when it has strayed, for ever. A thread of its own."""
-    near, far = local.settings["store"]["near"], _far(local.settings)
+    near, far = local.settings.store.near, _far(local.settings)
     seen = 0
     while near and far:
         time.sleep(AGAIN_S if seen else LOOK_EVERY_S)
@@ -54,15 +58,15 @@ def keep_manager_local(local: Local) -> None:
                 time.sleep(REST_S)
 
 
-def _far(settings: Json) -> frozenset[tuple[str, int]]:
-    parts = map(urlsplit, settings["store"]["far"])
+def _far(settings: Settings) -> frozenset[tuple[str, int]]:
+    parts = map(urlsplit, settings.store.far)
     return frozenset((each.hostname or "", each.port or 0) for each in parts)
 
 
 def _owner(local: Local) -> int:
     """Return the user of the database and of its manager, -1 while there are no data."""
     try:
-        return Path(local.settings["database"]["pid_file"]).parent.stat().st_uid
+        return Path(local.settings.database.pid_file).parent.stat().st_uid
     except OSError:
         return -1
 
@@ -78,11 +82,7 @@ def asked(owner: int, far: frozenset[tuple[str, int]]) -> frozenset[tuple[str, i
     if not connected(CONNECTIONS, owner, far):
         return frozenset()
     # What it has left stays open for a while, unused: only the kernel's longer list says when something was sent.
-    try:
-        sockets = subprocess.run(SOCKETS, capture_output=True, text=True, timeout=5, check=False).stdout
-        return far & sent_to(sockets, owner)
-    except (OSError, subprocess.TimeoutExpired):
-        return frozenset()
+    return far & sent_to(commands.run(SOCKETS, COMMAND_TIMEOUT_S).stdout, owner)
 
 
 def connected(connections: Path, owner: int, far: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
@@ -114,11 +114,11 @@ def _address(text: str) -> tuple[str, int]:
 
 
 def _is_well(local: Local, near: str) -> bool:
-    key = b64encode(f"{local.settings['database']['prefix']}leader".encode()).decode()
+    key = encoded(f"{local.settings.database.prefix}leader")
     try:
         # Confirmed by a majority, unless one asks for less.
-        return bool(ask_store(local, near, "/kv/range", {"key": key}, WELL_S).get("kvs"))
-    except (OSError, http.client.HTTPException, ValueError, AttributeError):
+        return bool(ask_dcs(local, near, "/kv/range", {"key": key}, WELL_S).get("kvs"))
+    except (*TROUBLE, AttributeError):
         return False
 
 
@@ -131,7 +131,7 @@ def turn_back(local: Local, away: frozenset[tuple[str, int]]) -> None:
         load_rules(rules(away, _owner(local)))
         time.sleep(REFUSED_S)
         load_rules(removal(TABLE))
-    except (FenceError, OSError, subprocess.SubprocessError) as error:
+    except Failed as error:
         local.say(f"the database's manager could not be turned back: {error}")
 
 
@@ -146,3 +146,50 @@ def rules(away: frozenset[tuple[str, int]], owner: int) -> str:
         f"  meta skuid {owner} meta l4proto tcp ip daddr . tcp dport @far counter reject with tcp reset {named}\n"
         f" }}\n}}\n"
     )
+
+
+def keep_dcs_leader_away(local: Local) -> None:
+    """Move the dcs's leader off the database leader's host, for ever: losing both at once costs an election more."""
+    seen = 0
+    while True:
+        time.sleep(LEADER_EVERY_S)
+        try:
+            leader = _dcs_leader_here(local) if local.role.leads else ""
+            seen = seen + 1 if leader else 0
+            moved = seen >= LOOKS and _move(local, leader)
+        except (*TROUBLE, KeyError):
+            # The dcs is in trouble, which the main loop says; the next attempt comes soon.
+            moved = False
+        if moved:
+            seen = 0
+            time.sleep(MOVE_EVERY_S)
+
+
+def _dcs_leader_here(local: Local) -> str:
+    """Return the number of the dcs's leader when that is this host's member, else ""."""
+    near = local.settings.store.near
+    if not near:
+        return ""
+    own = ask_dcs(local, near, STATUS, {})
+    return str(own["leader"]) if own["leader"] == own["header"]["member_id"] else ""
+
+
+def _move(local: Local, leader: str) -> bool:
+    store = local.settings.store
+    for endpoint in store.far:
+        try:
+            other = ask_dcs(local, endpoint, STATUS, {})
+        except TROUBLE:
+            continue
+        if other["leader"] == leader and not other.get("isLearner"):
+            target = other["header"]["member_id"]
+            ask_dcs(local, store.near, "/maintenance/transfer-leadership", {"targetID": target})
+            local.moves += 1
+            local.say(f"the dcs's leader was moved from this host to {endpoint}: here is the database's")
+            return True
+    return False
+
+
+def ask_dcs(local: Local, endpoint: str, path: str, body: Data, timeout_s: float = API_S) -> Any:
+    """Ask one member of the dcs. Raises one of `TROUBLE`."""
+    return ask_once(endpoint, local.settings.store.gateway + path, body, local.contexts["store"], timeout_s)

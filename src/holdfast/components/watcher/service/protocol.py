@@ -26,15 +26,15 @@ from .values import (
     Note,
     Observed,
     Self,
+    Snapshot,
     Sync,
     Txn,
-    View,
 )
 
 REPLICA, RUNNING = "replica", ("running", "streaming")
 
 
-def decide(me: Self, view: View, fence: Fence | None, observed: Observed) -> Decision:
+def decide(me: Self, view: Snapshot, fence: Fence | None, observed: Observed) -> Decision:
     """Return the next step of this host. Asked again after every step, with a fresh view."""
     if fence:
         return _fenced(me, view, fence, observed)
@@ -53,7 +53,7 @@ def decide(me: Self, view: View, fence: Fence | None, observed: Observed) -> Dec
 # The leader's own host
 
 
-def _accused(me: Self, view: View, observed: Observed) -> Decision:
+def _accused(me: Self, view: Snapshot, observed: Observed) -> Decision:
     """Say through the dcs that this host is alive, when others doubt it; give the lead up when that does not end."""
     lead, answer = view.lead, view.answers.get(me.name, NOBODY)
     doubts = _doubts(me, view)
@@ -67,7 +67,7 @@ def _accused(me: Self, view: View, observed: Observed) -> Decision:
     return Decision("answer", f"{_names(doubts)} cannot reach this host, but it is alive and reaches the dcs", txn)
 
 
-def _resigning(me: Self, view: View, why: str) -> Decision:
+def _resigning(me: Self, view: Snapshot, why: str) -> Decision:
     """End the database and take the answer to the doubts back: then the others depose this leader like a dead one."""
     answer = view.answers.get(me.name, NOBODY)
     if answer.revision <= 0:
@@ -76,7 +76,7 @@ def _resigning(me: Self, view: View, why: str) -> Decision:
     return Decision("resign", why, Txn((Compare(key, answer.revision),), (), (key,)))
 
 
-def _is_stuck(me: Self, view: View, doubts: dict[str, Note]) -> bool:
+def _is_stuck(me: Self, view: Snapshot, doubts: dict[str, Note]) -> bool:
     """Return whether those who doubt the leader are a majority, and no commit can be acknowledged without them."""
     sync = view.sync
     if sync is None or _stays_out(me, view):
@@ -88,7 +88,7 @@ def _is_stuck(me: Self, view: View, doubts: dict[str, Note]) -> bool:
 # The other hosts, while they stream or follow
 
 
-def _watching(me: Self, view: View, observed: Observed) -> Decision:
+def _watching(me: Self, view: Snapshot, observed: Observed) -> Decision:
     lead = view.lead
     assert lead is not None
     own = view.doubts.get(me.name, NOBODY)
@@ -115,7 +115,7 @@ def _watching(me: Self, view: View, observed: Observed) -> Decision:
     return _depose(me, view)
 
 
-def _stays_out(me: Self, view: View) -> str:
+def _stays_out(me: Self, view: Snapshot) -> str:
     """Return why a dead leader's host is left to the lease alone; "" when it is not."""
     lead, sync = view.lead, view.sync
     name = lead.name if lead else ""
@@ -130,7 +130,7 @@ def _stays_out(me: Self, view: View) -> str:
     return ""
 
 
-def _unsure(me: Self, view: View, observed: Observed) -> str:
+def _unsure(me: Self, view: Snapshot, observed: Observed) -> str:
     """Return what is missing to act on the silence of the leader's host; "" when nothing is."""
     lead = view.lead
     assert lead is not None
@@ -145,7 +145,7 @@ def _unsure(me: Self, view: View, observed: Observed) -> str:
     return ""
 
 
-def _doubts(me: Self, view: View) -> dict[str, Note]:
+def _doubts(me: Self, view: Snapshot) -> dict[str, Note]:
     """Return the doubts about the present leader under its present revision."""
     lead = view.lead
     found = {name: note for name, note in sorted(view.doubts.items()) if name in me.hosts}
@@ -154,14 +154,14 @@ def _doubts(me: Self, view: View) -> dict[str, Note]:
     }
 
 
-def _voters(view: View) -> tuple[str, ...]:
+def _voters(view: Snapshot) -> tuple[str, ...]:
     return view.sync.voters if view.sync else ()
 
 
 # Hosts that have fenced
 
 
-def _fenced(me: Self, view: View, fence: Fence, observed: Observed) -> Decision:
+def _fenced(me: Self, view: Snapshot, fence: Fence, observed: Observed) -> Decision:
     """Go on from a fence: promise it, depose the leader, or take it down again."""
     own = view.promises.get(me.name, NOBODY)
     lead = view.lead
@@ -174,7 +174,7 @@ def _fenced(me: Self, view: View, fence: Fence, observed: Observed) -> Decision:
     return Decision("rest", f"the fence against {fence.target} stands until it is back as a replica of {lead.name}")
 
 
-def _before_deposing(me: Self, view: View, fence: Fence, observed: Observed, own: Note) -> Decision:
+def _before_deposing(me: Self, view: Snapshot, fence: Fence, observed: Observed, own: Note) -> Decision:
     lead = Compare("db:leader", fence.under)
     if fence.target not in observed.silent:
         return _take_down(me, fence, own, f"{fence.target} is heard again", (lead,))
@@ -194,7 +194,7 @@ def _before_deposing(me: Self, view: View, fence: Fence, observed: Observed, own
     return Decision("promise", f"nothing of this host's database reaches {fence.target} any more", txn)
 
 
-def _depose(me: Self, view: View) -> Decision:
+def _depose(me: Self, view: Snapshot) -> Decision:
     """Depose the leader when so many voters have promised that the others cannot acknowledge a commit."""
     lead, sync = view.lead, view.sync
     assert lead is not None
@@ -234,7 +234,7 @@ def narrowed(sync: Sync, fenced: tuple[str, ...]) -> str:
     return json.dumps(old | {"sync_standby": ",".join(sorted(fenced))}, separators=(",", ":"))
 
 
-def _harmless(me: Self, view: View, fence: Fence) -> str:
+def _harmless(me: Self, view: Snapshot, fence: Fence) -> str:
     """Return why the fenced host can do no harm any more; "" when it may still be a leader on the old timeline."""
     lead = view.lead
     assert lead is not None
@@ -266,7 +266,7 @@ def _note(about: str, under: int) -> str:
     return json.dumps({"about": about, "under": under}, separators=(",", ":"))
 
 
-def role_of(me: Self, view: View, at: float) -> DatabaseRole:
+def role_of(me: Self, view: Snapshot, at: float) -> DatabaseRole:
     """Return what this host's own database is to the cluster."""
     lead, sync = view.lead, view.sync
     leads = lead is not None and lead.name == me.name

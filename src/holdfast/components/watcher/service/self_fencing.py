@@ -5,18 +5,17 @@ elsewhere, or be taken back later. Its clients wait meanwhile (packets are dropp
 on, they go on. Only the database's port is closed; its manager is on the same host and uses a socket in a folder.
 """
 
-import http.client
 import time
 from pathlib import Path
-from typing import Any
+
+from holdfast.host.peers import TROUBLE
 
 from .fencing import load_rules, removal, titled
 from .heartbeats import Heartbeats
 from .killing import end
 from .local import Local, Say
-from .place import table
+from .settings import Settings, table
 
-Json = dict[str, Any]
 TABLE = table("self_fence")
 # Less than the time after which others may act (heartbeats.GONE_S), more than a few lost datagrams.
 ALONE_S = 0.8
@@ -30,7 +29,7 @@ DEPOSED_S = 1.0
 HOPE_S = 0.5
 # A leader that reaches the dcs, but for so much longer no majority, gives the lead up: 3 s are no passing trouble.
 ISOLATED_S = 3.0 - ALONE_S
-# It receives the log of a leader: what nobody else had was taken back, and it says nothing that is old for long.
+# It receives the WAL of a leader: what nobody else had was taken back, and it says nothing that is old for long.
 FOLLOWS = ("replica", "streaming")
 
 
@@ -44,7 +43,7 @@ class SelfFencing:
     reached, or this program itself was stopped.
     """
 
-    def __init__(self, settings: Json, heartbeats: Heartbeats, local: Local, say: Say) -> None:
+    def __init__(self, settings: Settings, heartbeats: Heartbeats, local: Local, say: Say) -> None:
         self.settings, self.heartbeats, self.local, self.say = settings, heartbeats, local, say
         self.leading = self.deposed = self.acts = False
         self.confirmed = self.since = self.asked = self.stop_at = 0.0
@@ -92,7 +91,7 @@ class SelfFencing:
             self._begin(now)
 
     def _begin(self, now: float) -> None:
-        load_rules(rules(int(self.settings["database"]["port"])))
+        load_rules(rules(self.settings.database.port))
         self.since, self.heartbeats.alone, self.stops = now, True, self.heartbeats.stops
         self.times += 1
         self.say("no majority of the hosts and no dcs is reached from here: another may lead, clients must wait")
@@ -104,17 +103,17 @@ class SelfFencing:
 
     def _stop(self, why: str) -> None:
         """Stop a database that is still writable: another leads, or soon will. What it acknowledged is safe."""
-        database = self.settings["database"]
-        if self.local.pid and not titled(database["recovering"]):
+        database = self.settings.database
+        if self.local.pid and not titled(database.recovering):
             self.say(f"{why}: stopping the database")
-            self.say(end(self.local.pid, Path(database["pid_file"])))
+            self.say(end(self.local.pid, Path(database.pid_file)))
 
     def _standing(self) -> tuple[str, str]:
-        """Return the role of this host's database, and whether it receives the log of a leader."""
+        """Return the role of this host's database, and whether it receives the WAL of a leader."""
         try:
-            found = self.local.api("GET", self.settings["database"]["status_path"])
+            found = self.local.api("GET", self.settings.database.status_path)
             return str(found.get("role")), str(found.get("replication_state"))
-        except (OSError, http.client.HTTPException, ValueError, AttributeError):
+        except (*TROUBLE, AttributeError):
             return "", ""
 
 

@@ -53,8 +53,8 @@ NOBODY = Note("", 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
-class View:
-    """One linearizable look into the dcs, everything of one revision. ``paused``: failover is switched off."""
+class Snapshot:
+    """A linearizable read of the dcs, everything of one revision. ``paused``: failover is switched off."""
 
     lead: Lead | None = None
     sync: Sync | None = None
@@ -84,7 +84,7 @@ class Observed:
 
     ``silent``: hosts that gave no sign of life for long enough to be doubted; ``gone``: for long enough to act.
     ``waited``: our doubt stands in the dcs for so long that the accused would have answered.
-    ``expired``: our fence is older than its time limit. ``secured``: the fence was seen in force, and the log of this
+    ``expired``: our fence is older than its time limit. ``secured``: the fence was seen in force, and the WAL of this
     host's database can no longer grow from the fenced host. ``isolated``: this host leads, and has long not reached a
     majority of the hosts.
     """

@@ -10,26 +10,25 @@ from typing import Any
 
 from holdfast.host import files
 from holdfast.host.dcs import DcsError
+from holdfast.host.errors import Failed
 
 from . import fencing
-from .fencing import FenceError
+from .dcs import Dcs
+from .dcs_json import metrics
 from .hangs import hang_status, kill, well
 from .heartbeats import DOUBT_S, GONE_S, ODD_S, Heartbeats
 from .local import Local
-from .place import RUN
 from .protocol import decide, role_of
 from .self_fencing import SelfFencing
-from .store import Store
-from .values import Decision, Fence, Observed, Self, View
-from .views import metrics
+from .settings import RUN, Settings
+from .values import Decision, Fence, Observed, Self, Snapshot
 
-Json = dict[str, Any]
 # Nothing odd: one look in 2 s. While something is decided: as fast as the dcs answers, with a breath between.
 CALM_S, BUSY_S, TICK_S = 2.0, 0.03, 0.2
 # The accused has this long to answer through the dcs after the doubt was written.
 ANSWER_S = 0.3
 # An unused fence is lifted after this; then this host does not fence again for a while.
-LIMIT_S, REST_S = 10.0, 20.0
+FENCE_TIMEOUT_S, REST_S = 10.0, 20.0
 # How often the dcs is asked while a fence stands, and how often its rules are looked at.
 FENCED_S, RECHECK_S = 1.0, 5.0
 REPORT_S = 5.0
@@ -43,12 +42,12 @@ class Watcher:
     """One host's service. Only this thread decides and acts on fences."""
 
     def __init__(
-        self, settings: Json, store: Store, heartbeats: Heartbeats, local: Local, self_fencing: SelfFencing
+        self, settings: Settings, dcs: Dcs, heartbeats: Heartbeats, local: Local, self_fencing: SelfFencing
     ) -> None:
-        self.settings, self.store, self.heartbeats, self.local = settings, store, heartbeats, local
+        self.settings, self.dcs, self.heartbeats, self.local = settings, dcs, heartbeats, local
         self.self_fencing = self_fencing
-        self.me = Self(settings["name"], tuple(sorted(settings["hosts"])), settings["synchronous"])
-        self.view = View()
+        self.me = Self(settings.name, tuple(sorted(settings.hosts)), settings.synchronous)
+        self.view = Snapshot()
         self.changed = threading.Event()
         self.leaving = False
         self.fence: Fence | None = None
@@ -69,13 +68,13 @@ class Watcher:
     def restore(self) -> None:
         """Put a fence that is written down into force, before anything else begins."""
         found = fencing.load()
-        if found and found[0].target in self.settings["hosts"]:
+        if found and found[0].target in self.settings.hosts:
             self.fence, self.since = found
             self.heartbeats.unasked = self.fence.target
-            fencing.raise_up(self._address(self.fence.target), self.settings["database"])
+            fencing.enforce(self.settings.hosts[self.fence.target], self.settings.database)
             self.say(f"the fence against {self.fence.target} is in force again")
         elif found:
-            fencing.take_down()
+            fencing.lift()
             self.say(f"the fence against {found[0].target} is lifted: it is no host of the database any more")
 
     def run(self) -> None:
@@ -92,7 +91,7 @@ class Watcher:
     def _busy(self) -> bool:
         lead = self.view.lead
         silent = self.heartbeats.silent(ODD_S)
-        unused = self.fence is not None and time.time() - self.since < LIMIT_S + REST_S
+        unused = self.fence is not None and time.time() - self.since < FENCE_TIMEOUT_S + REST_S
         # Nobody answers a leader: the dcs must say, again and again, that it leads.
         unsure = self.self_fencing.leading and not self.heartbeats.reaches_majority(ODD_S)
         lost = lead is not None and lead.name in silent and lead.name != self.me.name
@@ -104,7 +103,7 @@ class Watcher:
         if self.changed.is_set() or self._busy() or now - self.looked >= due:
             self.changed.clear()
             if self.heartbeats.slept_since(self.looked):
-                self.store.leave_nearest()
+                self.dcs.leave_nearest()
             self.looked = now
             self._step(self._observed())
         if now - self.reported >= REPORT_S:
@@ -128,13 +127,13 @@ class Watcher:
         )
 
     def _expired(self) -> bool:
-        return self.fence is not None and time.time() - self.since > LIMIT_S
+        return self.fence is not None and time.time() - self.since > FENCE_TIMEOUT_S
 
     def _step(self, observed: Observed) -> Decision:
         """Look, decide, act. What fails is tried again in the next round, from a fresh look."""
         begun = time.monotonic()
         try:
-            self.view = self.store.look()
+            self.view = self.dcs.look()
             self.dcs_silent_since = 0.0
             self._note_doubt()
             self.local.role = role_of(self.me, self.view, time.monotonic())
@@ -149,7 +148,9 @@ class Watcher:
             decision = Decision("rest", f"without the dcs nothing is decided: {error}")
             # One line for each time that it falls silent; which member was asked last is in the status.
             self.say("the dcs does not answer: until it does nothing is decided")
-        except FenceError as error:
+        except Failed as error:
+            # After a timeout nobody knows which rules the kernel has.
+            self.secured = False
             decision = Decision("rest", f"the fence could not be set: {error}")
             self.say(decision.why)
         self.why = decision.why
@@ -165,10 +166,10 @@ class Watcher:
         """See that the rules of a fence are still in force; somebody may have flushed all tables."""
         if self.fence and now - self.checked >= RECHECK_S:
             self.checked = now
-            address = self._address(self.fence.target)
-            if not fencing.stands(address):
+            address = self.settings.hosts[self.fence.target]
+            if not fencing.is_enforced(address):
                 self.say(f"the rules of the fence against {self.fence.target} were gone: loading them again")
-                fencing.raise_up(address, self.settings["database"])
+                fencing.enforce(address, self.settings.database)
 
     # Acting
 
@@ -177,26 +178,26 @@ class Watcher:
             self.counts[decision.act] += 1
         if decision.act == "rest":
             if self.fence or self.heartbeats.silent(DOUBT_S):
-                self.say(f"{decision.why}")
+                self.say(decision.why)
         elif decision.act == "fence":
-            self._raise(decision)
+            self._fence(decision)
         elif decision.act == "unfence":
-            self._lift(decision)
+            self._unfence(decision)
         elif decision.act == "resign":
             self._resign(decision)
         else:
             self._transact(decision)
 
-    def _raise(self, decision: Decision) -> None:
+    def _fence(self, decision: Decision) -> None:
         """Cut this host's database off: first in writing, then in the kernel, then what streams already."""
         if self.fence is None:
             self.fence, self.since = Fence(decision.target, decision.under), time.time()
             fencing.save(self.fence, self.since)
-            self.say(f"{decision.why}")
-        address = self._address(decision.target)
+            self.say(decision.why)
+        address = self.settings.hosts[decision.target]
         self.heartbeats.unasked = decision.target
-        fencing.raise_up(address, self.settings["database"])
-        self.secured = fencing.end_receivers(self.settings["database"]["receiver"]) and fencing.stands(address)
+        fencing.enforce(address, self.settings.database)
+        self.secured = fencing.stop_receivers(self.settings.database.receiver) and fencing.is_enforced(address)
         self.checked = time.monotonic()
         self.changed.set()
 
@@ -206,11 +207,11 @@ class Watcher:
         if pid == 0 or kill(self.local, pid, PEERS, decision.why):
             self._transact(decision)
 
-    def _lift(self, decision: Decision) -> None:
-        fencing.take_down()
+    def _unfence(self, decision: Decision) -> None:
+        fencing.lift()
         if (
             self.fence
-            and time.time() - self.since > LIMIT_S
+            and time.time() - self.since > FENCE_TIMEOUT_S
             and self.view.lead
             and self.view.lead.name == decision.target
         ):
@@ -227,12 +228,9 @@ class Watcher:
             asked = max(self.fence.asked, own.revision if own else 0)
             self.fence = replace(self.fence, asked=asked)
             fencing.save(self.fence, self.since)
-        held = self.store.run(decision.txn)
+        held = self.dcs.run(decision.txn)
         self.say(f"{decision.why}{'' if held else ' (somebody was faster)'}")
         self.changed.set()
-
-    def _address(self, name: str) -> str:
-        return str(self.settings["hosts"][name])
 
     # Reporting
 
@@ -241,9 +239,9 @@ class Watcher:
         self.reported = time.monotonic()
         with suppress(OSError):
             files.replace(RUN / "status.json", json.dumps(self._status(), indent=1) + "\n")
-            files.replace(RUN / "metrics.prom", metrics(self._figures()))
+            files.replace(RUN / "metrics.prom", metrics(self._metrics()))
 
-    def _status(self) -> Json:
+    def _status(self) -> dict[str, Any]:
         fence = self.fence
         return {
             "at": time.time(),
@@ -260,14 +258,14 @@ class Watcher:
                 "under": fence.under,
                 "since": datetime.fromtimestamp(self.since, UTC).isoformat(timespec="seconds"),
                 "owner": f"holdfast-watch on {self.me.name}",
-                "limit_s": LIMIT_S,
+                "limit_s": FENCE_TIMEOUT_S,
                 "used": not (self.view.lead and self.view.lead.revision == fence.under),
             }
             if fence
             else None,
         }
 
-    def _figures(self) -> list[tuple[str, str, str, float]]:
+    def _metrics(self) -> list[tuple[str, str, str, float]]:
         acts = [(f"{name}s_total", "counter", f"Times this host did: {name}.", n) for name, n in self.counts.items()]
         local = self.local
         return [

@@ -4,52 +4,52 @@ import json
 import ssl
 import threading
 from collections.abc import Iterator
-from typing import Any
 
 from holdfast.host.dcs import DcsError, Gateway
 from holdfast.host.peers import TROUBLE, connect
+from holdfast.host.waiting import FOREVER, polls
 
-from .values import Txn, View
-from .views import look_request, txn_request, view_of, watch_request
+from .dcs_json import look_request, snapshot_of, txn_request, watch_request
+from .settings import Certificates, Settings
+from .values import Snapshot, Txn
 
-Json = dict[str, Any]
 # The dcs answers in milliseconds; what takes longer is asked of another member.
-PATIENCE_S = 0.7
+TIMEOUT_S = 0.7
 # A doubt of a host that fell silent itself must not count for long.
 DOUBT_TTL_S = 5
 # The engine's own client needs no answer within this time either: a stream without any word is opened anew.
 STREAM_S = 3600.0
 
 
-def tls(files: Json) -> ssl.SSLContext:
+def tls(files: Certificates) -> ssl.SSLContext:
     """Return the context of a client that shows one certificate and trusts one CA only."""
-    context = ssl.create_default_context(cafile=files["ca"])
-    read_anew(context, files)
+    context = ssl.create_default_context(cafile=files.ca)
+    reload_certificates(context, files)
     return context
 
 
-def read_anew(context: ssl.SSLContext, files: Json) -> None:
+def reload_certificates(context: ssl.SSLContext, files: Certificates) -> None:
     """Let connections made from now on show the certificate that is on the disk now. Raises OSError."""
-    context.load_verify_locations(cafile=files["ca"])
-    context.load_cert_chain(files["cert"], files["key"])
+    context.load_verify_locations(cafile=files.ca)
+    context.load_cert_chain(files.cert, files.key)
 
 
-class Store(Gateway):
+class Dcs(Gateway):
     """The dcs: one open connection to the member that answered last. Used by one thread."""
 
-    def __init__(self, settings: Json, context: ssl.SSLContext) -> None:
-        store = settings["store"]
-        super().__init__(store["endpoints"], store["gateway"], lambda: context, timeout_s=PATIENCE_S, stays=True)
+    def __init__(self, settings: Settings, context: ssl.SSLContext) -> None:
+        dcs = settings.store
+        super().__init__(dcs.endpoints, dcs.gateway, lambda: context, timeout_s=TIMEOUT_S, stays=True)
         self.nearest = self.endpoints[0]
         # A connection may have ended while it was not used: its member is asked once more.
         self.tries = len(self.endpoints) + 1
-        self.prefix, self.ours = settings["database"]["prefix"], settings["ours"]
+        self.prefix, self.ours = settings.database.prefix, settings.ours
 
-    def look(self) -> View:
-        """Return one linearizable look. Raises DcsError."""
+    def look(self) -> Snapshot:
+        """Return a linearizable snapshot. Raises DcsError."""
         answer = self.post("/kv/txn", look_request(self.prefix, self.ours), self.tries)
         try:
-            return view_of(answer, self.prefix, self.ours)
+            return snapshot_of(answer, self.prefix, self.ours)
         except (KeyError, ValueError, TypeError) as error:
             raise DcsError(f"the dcs answers strangely: {error!r}") from error
 
@@ -66,23 +66,21 @@ class Store(Gateway):
             self.leave()
 
 
-def follow(store: Store, changed: threading.Event) -> None:
+def follow(dcs: Dcs, changed: threading.Event) -> None:
     """Set the event at every change of our keys and of the leader key, for ever. A thread of its own."""
-    pause = threading.Event()
-    endpoints = list(store.endpoints)
-    while True:
+    endpoints = list(dcs.endpoints)
+    for _ in polls(FOREVER, interval_s=1.0):
         try:
-            for _ in _changes(store, endpoints[0]):
+            for _ in _changes(dcs, endpoints[0]):
                 changed.set()
         except TROUBLE:
             endpoints.append(endpoints.pop(0))
-        pause.wait(1.0)
 
 
-def _changes(store: Store, endpoint: str) -> Iterator[bytes]:
-    connection = connect(endpoint, store.context(), STREAM_S)
-    body = "".join(json.dumps(each) + "\n" for each in watch_request(store.ours, store.prefix))
-    connection.request("POST", store.path + "/watch", body, {"Content-Type": "application/json"})
+def _changes(dcs: Dcs, endpoint: str) -> Iterator[bytes]:
+    connection = connect(endpoint, dcs.context(), STREAM_S)
+    body = "".join(json.dumps(each) + "\n" for each in watch_request(dcs.ours, dcs.prefix))
+    connection.request("POST", dcs.path + "/watch", body, {"Content-Type": "application/json"})
     answer = connection.getresponse()
     while line := answer.readline():
         yield line

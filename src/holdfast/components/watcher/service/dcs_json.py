@@ -1,4 +1,4 @@
-"""Between the protocol's values and the JSON of the dcs's gateway. Pure."""
+"""Between the protocol's values and the JSON of the dcs's gateway; and the text of metrics. Pure."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -6,7 +6,7 @@ from typing import Any
 
 from holdfast.host.dcs import decoded, encoded
 
-from .values import ANSWERS, DOUBTS, PROMISES, Lead, Note, Standing, Sync, Txn, View
+from .values import ANSWERS, DOUBTS, PROMISES, Lead, Note, Snapshot, Standing, Sync, Txn
 
 Json = dict[str, Any]
 
@@ -29,11 +29,11 @@ def watch_request(ours: str, prefix: str) -> tuple[Json, ...]:
     return ({"create_request": _folder(ours)}, {"create_request": {"key": encoded(f"{prefix}leader")}})
 
 
-def view_of(answer: Json, prefix: str, ours: str) -> View:
+def snapshot_of(answer: Json, prefix: str, ours: str) -> Snapshot:
     """Return what a look shows. Raises KeyError and ValueError for an answer that is none."""
     leader, sync, config, members, own = (_pairs(each) for each in answer["responses"])
     named = {decoded(each["key"]).removeprefix(ours): each for each in own}
-    return View(
+    return Snapshot(
         lead=next((Lead(decoded(each["value"]), int(each["mod_revision"])) for each in leader), None),
         sync=next((_sync(each) for each in sync), None),
         standings={decoded(each["key"]).rsplit("/", 1)[1]: _standing(each) for each in members},

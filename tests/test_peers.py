@@ -1,0 +1,81 @@
+"""The exchange between peers: records over TLS, only among holders of a certificate, also across a renewal."""
+
+import socket
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from holdfast.host import peers, records
+from holdfast.host.errors import Failed
+from holdfast.model.parts import Certificate
+from holdfast.model.site_state import Term
+from holdfast.runner import authority
+
+TERM = Term(2, "south")
+
+
+def certified(folder: Path) -> Path:
+    """Fill a folder with a new authority, and a certificate of it for host a."""
+    root = authority.new_authority("shop", authority.now())
+    own = authority.issue(root, Certificate("a", "a", dns=("a",)), authority.now())
+    folder.mkdir(exist_ok=True)
+    for name, text in (("ca.crt", root.certificate), ("host.crt", own.certificate), ("host.key", own.key)):
+        (folder / name).write_text(text)
+    return folder
+
+
+@contextmanager
+def one_call(server: peers.Server) -> Iterator[peers.Address]:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = Thread(target=lambda: server.answer(listener.accept()[0]))
+        thread.start()
+        try:
+            yield listener.getsockname()
+        finally:
+            thread.join()
+
+
+def heard(server: peers.Server, context: ssl.SSLContext, name: str = "a") -> Term:
+    with one_call(server) as address, peers.dial(address, name, context, 30) as link:
+        return next(peers.receive(Term, link, 30))
+
+
+def telling(folder: Path, message: object = TERM, *, mutual: bool = True) -> peers.Server:
+    return peers.Server(folder, lambda link: peers.send(link, message), 30, mutual=mutual)
+
+
+def test_both_sides_must_be_who_they_should(tmp_path: Path) -> None:
+    server = telling(certified(tmp_path))
+    assert heard(server, peers.credentials(tmp_path)) == TERM
+    for context, name in ((peers.anonymous(tmp_path), "a"), (peers.credentials(tmp_path), "b")):
+        with pytest.raises(OSError, match=r"(?i)certificate|reset|closed"):
+            heard(server, context, name)
+    assert heard(telling(tmp_path, mutual=False), peers.anonymous(tmp_path)) == TERM
+
+
+def test_a_message_of_another_shape_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(records.Malformed):
+        heard(telling(certified(tmp_path), {"number": "2"}), peers.credentials(tmp_path))
+
+
+def test_a_server_takes_up_renewed_certificates_once_they_are_complete(tmp_path: Path) -> None:
+    own, renewed = certified(tmp_path / "own"), certified(tmp_path / "renewed")
+    server, former = telling(own), peers.credentials(own)
+    (own / "host.key").write_text((renewed / "host.key").read_text())
+    assert heard(server, former) == TERM
+    for name in ("ca.crt", "host.crt"):
+        (own / name).write_text((renewed / name).read_text())
+    assert heard(server, peers.credentials(renewed)) == TERM
+
+
+def test_a_silent_peer_does_not_cost_the_answers_of_the_others() -> None:
+    def question(name: str) -> str:
+        if name == "b":
+            raise Failed("b does not answer")
+        return name.upper()
+
+    assert peers.ask_all("abc", question) == ({"a": "A", "c": "C"}, {"b": "b does not answer"})
