@@ -26,7 +26,7 @@ def test_every_promise_is_kept(tmp_path_factory: pytest.TempPathFactory, measure
     with own_cluster(tmp_path_factory, "every", SPEC, "till") as cluster:
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
         done = cluster.holdfast("prove", "-y", "--seed", "7", "-o", "json", expect=None, timeout_s=COMMAND_S)
-    assert done.stdout, done.stderr
+    assert '"drills"' in done.stdout, done.stdout + done.stderr
     proof = json.loads(done.stdout)
     measured(f"{len(proof['drills'])} drills took (s)", proof["length_s"])
     assert {each["name"]: each["reason"] for each in proof["drills"] if each["verdict"] != "kept"} == {}
