@@ -7,6 +7,7 @@ from typing import cast
 
 import pytest
 
+from holdfast.design.judge import judge
 from holdfast.drills import drill
 from holdfast.drills.clients.endpoints import Application
 from holdfast.drills.environment import Environment
@@ -16,6 +17,7 @@ from holdfast.drills.monitoring import monitor
 from holdfast.drills.record import DrillRecord, Verdict
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
+from holdfast.model.watch import Reading, State
 from holdfast.wire.http import HttpDoor
 from test_clients_front import Site
 from test_monitor import Machines
@@ -30,7 +32,7 @@ class Visited(Site):
         pass
 
 
-def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DrillRecord:
+def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float = 0.0) -> DrillRecord:
     """Play a drill that takes the wiki out and leaves the shop alone."""
     sites = {"shop": Visited(), "wiki": Visited(shop=False)}
     visited = tuple(Application(name, cast("HttpDoor", site)) for name, site in sites.items())
@@ -67,7 +69,7 @@ def record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DrillRecord:
     environment = Environment(
         design, {fault.name: fault}, machines.connect, None, {}, {}, tmp_path, lambda _: None, lambda _: None
     )
-    scenario = Scenario("wiki-out", fault.title, (PlannedFault(fault.name),))
+    scenario = Scenario("wiki-out", fault.title, (PlannedFault(fault.name, at_s=at_s),))
     return record_of(asyncio.run(drill.run_drill(environment, scenario, seed=1)), design, "", "")
 
 
@@ -80,3 +82,21 @@ def test_a_drill_tells_by_name_which_application_was_out(tmp_path: Path, monkeyp
     assert gaps_s["read page of shop"] < gaps_s["read page of wiki"]
     assert next(each.lost for each in found.paths if each.name == "write order of shop") == 0
     assert [each.hosts for each in found.faults] == [("a",)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("at_s", [0.0, 0.01])
+def test_probes_that_time_out_before_a_fault_do_not_end_the_drill(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_s: float
+) -> None:
+    """The first fault is aimed when the monitor pauses, a later one by whatever status there is then."""
+    paused, unknown = monitor.Monitor.extend_pause, Reading(State.UNKNOWN, reason="timed out", timed_out=True)
+    timeouts = iter(range(2 if at_s else 1))
+
+    def extend_pause(self: monitor.Monitor) -> None:
+        paused(self)
+        if next(timeouts, None) is not None:
+            self.status = judge(self._design, dict.fromkeys(self._design.members, unknown))
+
+    monkeypatch.setattr(monitor.Monitor, "extend_pause", extend_pause)
+    assert [each.hosts for each in record(tmp_path, monkeypatch, at_s).faults] == [("a",)]

@@ -146,6 +146,9 @@ class _Drill:
         await self._watch(CALM_S, "all is well")
         await self._until_served()
         await self.monitor.pause()
+        # Faults are aimed by the last status, whose probes may have timed out under the clients' load.
+        await self._until_healthy()
+        self.monitor.extend_pause()
 
     async def _until_healthy(self) -> None:
         begun_s = self.clock()
@@ -209,11 +212,9 @@ class _Drill:
 
         Raises DrillError, TargetError, InjectionError.
         """
-        assert status is not None
         design, fault = self.environment.design, self.environment.faults[planned.fault]
         word = planned.target or fault.target
-        own = design.at(self.site)
-        hosts = resolve(word, own, judge(own, dict(status.members)), self.draw)
+        hosts = await self._aim(word, status)
         named, everyone = ", ".join(hosts), tuple(host.name for host in design.spec.hosts)
         injections = fault.injections(Targets(hosts, everyone), self.environment.hypervisor)
         if not injections:
@@ -237,6 +238,19 @@ class _Drill:
             self.lasting, to_s = True, self.clock()
             self.say(f"{to_s:6.1f} s  healed: {title}")
         return InjectedFault(fault.name, title, word, hosts, from_s, to_s, evidence, any(by_switch))
+
+    async def _aim(self, word: str, status: Status | None) -> tuple[str, ...]:
+        """Return the hosts that a word means. A role that a timeout hides is waited for. Raises TargetError."""
+        own, begun_s = self.environment.design.at(self.site), self.clock()
+        while True:
+            assert status is not None
+            try:
+                return resolve(word, own, judge(own, dict(status.members)), self.draw)
+            except TargetError:
+                if not any(each.timed_out for _, each in status.members) or self.clock() - begun_s > READY_S:
+                    raise
+            await asyncio.sleep(POLL_S)
+            status = self.monitor.status
 
     async def _give_site_up(self) -> float:
         """Let the other site take over; return when the operator's command has ended."""
