@@ -1,17 +1,19 @@
 """Small specs and engine scripts for the tests of the database's engines."""
 
 import importlib.util
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import fields
 from ipaddress import IPv4Network
 from types import MappingProxyType
 from typing import Any
 
 from holdfast.components import registry
+from holdfast.components.postgres.service.dcs import Dcs
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.design import bind
 from holdfast.design.parse import parse
+from holdfast.host.dcs import DcsError
 from holdfast.model.contract import Component, Instance
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
@@ -96,6 +98,32 @@ def facts(**known: Any) -> Facts:
     """What the database's programs know of their member; a test gives what it needs."""
     nothing = {field.name: "/nonexistent" for field in fields(Facts)}
     return Facts(**{**nothing, **known})
+
+
+class Keys(Dcs):
+    """The database's keys in the dcs, in a dictionary; None: no member answers."""
+
+    def __init__(self, keys: dict[str, str] | None) -> None:
+        self.keys = keys
+
+    def all(self) -> dict[str, str]:
+        if self.keys is None:
+            raise DcsError("the dcs does not answer")
+        return self.keys
+
+    def leader(self) -> str:
+        return self.all().get("leader", "")
+
+    def texts(self, *names: str) -> dict[str, str]:
+        return {name: text for name, text in self.all().items() if name in names}
+
+    def change(self, put: Mapping[str, str], delete: Iterable[str] = ()) -> None:
+        self.keys = {name: text for name, text in self.all().items() if name not in delete} | dict(put)
+
+    def swap(self, name: str, before: str, after: str) -> bool:
+        if same := self.all().get(name, "") == before:
+            self.change({name: after})
+        return same
 
 
 def reading(role: str, **facts: str) -> Reading:

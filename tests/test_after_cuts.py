@@ -147,7 +147,7 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
 )
 def test_half_rewound_data_do_not_start(tmp_path: Path, there: tuple[str, ...], starts: bool) -> None:
     lay(tmp_path, "main/global/pg_control", *there)
-    start.disable_half_a_rewind(tmp_path / "main")
+    start.disable_interrupted_rewind(tmp_path / "main")
     assert ((tmp_path / "main/global/pg_control").exists(), names_in(tmp_path)) == (starts, {"main"})
 
 

@@ -1,6 +1,7 @@
 """What the programs of a database decide on its hosts: who may start, what a restore notes, what a role lacks."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -9,10 +10,11 @@ import pytest
 from holdfast.components.postgres.service import recovery_target, restore, roles, start
 from holdfast.components.postgres.service.configtest import parameters, quoted
 from holdfast.components.postgres.service.facts import read_facts
-from holdfast.host.dcs import DcsError
+from holdfast.components.postgres.service.restore_note import RestoreNote
+from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from sqlkit import facts
+from sqlkit import Keys, facts
 from test_databases import design
 
 
@@ -38,29 +40,6 @@ def test_programs_are_told_which_database_is_meant(
 # Who may start
 
 
-class Dcs:
-    """The database's keys, in a dictionary; None: no member answers."""
-
-    def __init__(self, keys: dict[str, Any] | None) -> None:
-        self.keys = keys
-
-    def note(self) -> dict[str, Any]:
-        if self.keys is None:
-            raise DcsError("the dcs does not answer")
-        found: dict[str, Any] = json.loads(self.keys.get("restore", "{}"))
-        return found
-
-    def leader(self) -> str:
-        return str((self.keys or {}).get("leader", ""))
-
-    def texts(self, *names: str) -> dict[str, str]:
-        return {name: self.keys[name] for name in names if self.keys and name in self.keys}
-
-    def change(self, put: dict[str, str], delete: list[str]) -> None:
-        assert self.keys is not None
-        self.keys = {name: text for name, text in self.keys.items() if name not in delete} | put
-
-
 @pytest.mark.parametrize(
     ("keys", "may", "left"),
     [
@@ -76,8 +55,8 @@ class Dcs:
 def test_who_may_start_is_told_by_the_dcs(
     keys: dict[str, Any] | None, may: bool, left: set[str] | None, tmp_path: Path
 ) -> None:
-    dcs, held = Dcs(keys), tmp_path / "held.json"
-    assert start.may_start(facts(name="a", held=str(held)), dcs) is may  # type: ignore[arg-type]
+    dcs, held = Keys(keys), tmp_path / "held.json"
+    assert start.may_start(facts(name="a", held=str(held)), dcs) is may
     assert (None if dcs.keys is None else set(dcs.keys)) == (None if left is None else set(left))
     # A probe reads why this member waits.
     assert held.exists() is (not may and keys is not None)
@@ -87,69 +66,69 @@ def test_half_of_the_first_data_is_made_anew(tmp_path: Path) -> None:
     data, mark = tmp_path / "data", tmp_path / "data.unfinished"
     (data / "base").mkdir(parents=True)
     own = facts(data=str(data), unfinished=str(mark))
-    whole, begun = Dcs({"initialize": "7594"}), Dcs({"initialize": ""})
-    start.forget_half_a_bootstrap(own, whole)  # type: ignore[arg-type]
+    whole, begun = Keys({"initialize": "7594"}), Keys({"initialize": ""})
+    start.remove_interrupted_bootstrap(own, whole)
     assert data.exists(), "no mark: the data are whole"
     mark.touch()
-    start.forget_half_a_bootstrap(own, begun)  # type: ignore[arg-type]
+    start.remove_interrupted_bootstrap(own, begun)
     assert (data.exists(), mark.exists(), begun.keys) == (False, False, {})
     mark.touch()
-    start.forget_half_a_bootstrap(own, whole)  # type: ignore[arg-type]
+    start.remove_interrupted_bootstrap(own, whole)
     assert whole.keys == {"initialize": "7594"}, "another member has made the cluster since"
 
 
 # The notes of a restore
 
-BEGUN = {"wanted": "latest", "leads": "", "host": "b", "former": "a", "before": 4, "to": ["latest"]}
-ENDED = BEGUN | {"leads": "b", "until": "2026-12-18T12:00:00+00:00"}
+BEGUN = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
+ENDED = replace(BEGUN, leads="b", until="2026-12-18T12:00:00+00:00")
 
 
 def test_what_was_begun_comes_before_anything_new() -> None:
     assert recovery_target.choices(facts(), "latest", BEGUN, []) == [BEGUN]
-    assert recovery_target.choices(facts(), "undo", BEGUN, []) == [BEGUN | {"given_up": True}]
+    assert recovery_target.choices(facts(), "undo", BEGUN, []) == [replace(BEGUN, given_up=True)]
 
 
-def test_another_moment_still_knows_who_led_before_the_first_try() -> None:
+def test_another_target_still_knows_who_led_before_the_first_try() -> None:
     (other,) = recovery_target.choices(facts(), "2026-12-18T11:00:00+00:00", BEGUN, [])
-    assert {key: other[key] for key in ("host", "former", "before")} == {"host": "b", "former": "a", "before": 4}
-    assert other["to"] == ["time", "2026-12-18 11:00:00.000000+00"]
+    assert (other.host, other.former, other.before) == ("b", "a", 4)
+    assert other.to == ("time", "2026-12-18 11:00:00.000000+00")
 
 
 def test_a_restore_that_has_ended_can_be_gone_on_with_or_done_again() -> None:
-    first, second = recovery_target.choices(facts(), "latest", {}, [ENDED])
+    first, second = recovery_target.choices(facts(), "latest", None, [ENDED])
     assert first == ENDED
-    assert "host" not in second
-    with pytest.raises(SystemExit, match="nothing to undo"):
-        recovery_target.choices(facts(), "undo", {}, [])
+    assert "host" not in second.as_data()
+    with pytest.raises(Failed, match="nothing to undo"):
+        recovery_target.choices(facts(), "undo", None, [])
 
 
 def test_a_restore_is_accepted_once() -> None:
-    keys = restore.accepted("b", BEGUN, {"ttl": 20}, [ENDED | {"before": 2}])
+    keys = restore.accepted("b", BEGUN, {"ttl": 20}, [replace(ENDED, before=2)])
     assert json.loads(keys["restore"])["leads"] == "b"
     assert [each["before"] for each in json.loads(keys["restores"])] == [2, 4]
-    assert restore.is_accepted(Dcs(keys), BEGUN)  # type: ignore[arg-type]
-    assert not restore.is_accepted(Dcs(keys), BEGUN | {"before": 5})  # type: ignore[arg-type]
+    assert restore.is_accepted(Keys(keys), BEGUN)
+    assert not restore.is_accepted(Keys(keys), replace(BEGUN, before=5))
 
 
-def test_a_restore_without_former_data_elsewhere_gives_nothing_back() -> None:
-    dcs = Dcs({"restore": json.dumps(BEGUN)})
+def test_a_restore_without_former_data_elsewhere_is_not_rolled_back() -> None:
+    dcs = Keys({"restore": BEGUN.as_text()})
     for former in ("", "b"):
-        said = restore.given_back(facts(name="b"), dcs, BEGUN | {"former": former})  # type: ignore[arg-type]
-        assert "nobody else has the former data" in said
-    assert dcs.keys == {"restore": json.dumps(BEGUN)}
+        said = restore.roll_back(facts(name="b"), dcs, replace(BEGUN, former=former))
+        assert "no other member has the former data" in said
+    assert dcs.keys == {"restore": BEGUN.as_text()}
 
 
 # Roles and parameters
 
 
 def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
-    role = {"name": "app", "password": "secret", "attributes": "LOGIN", "database": "app"}
-    nothing: dict[str, Any] = {"replica": False, "roles": {}, "owners": {}, "open": []}
+    role = roles.Role("app", "secret", "LOGIN", database="app")
+    nothing = roles.Catalogue(replica=False, roles={}, owners={}, open=[])
     made, owned = roles.statements(role, nothing)
     assert made.startswith('CREATE ROLE "app" LOGIN PASSWORD \'SCRAM-SHA-256$4096:')
     assert "secret" not in made
     assert owned == 'CREATE DATABASE "app" OWNER "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
-    there = nothing | {"roles": {"app": roles.verifier("secret", b"salt")}, "owners": {"app": "postgres"}}
+    there = replace(nothing, roles={"app": roles.verifier("secret", b"salt")}, owners={"app": "postgres"})
     assert roles.statements(role, there) == [
         'ALTER DATABASE "app" OWNER TO "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
     ]

@@ -1,4 +1,4 @@
-"""A database member that cannot follow, and how much log an absent one may keep: what postgres-upkeep decides."""
+"""A database member that cannot follow, and how much WAL an absent one may keep: what postgres-upkeep decides."""
 
 from typing import Any
 
@@ -43,21 +43,21 @@ def test_slots_may_keep_what_the_disk_can_spare(disk: str, free: int, limit: int
     assert slot_limit_mb(0, free) == limit, disk
 
 
-def test_log_that_is_kept_already_does_not_lower_the_limit() -> None:
+def test_wal_that_is_kept_already_does_not_lower_the_limit() -> None:
     assert slot_limit_mb(2 * GIB, 5 * GIB) == slot_limit_mb(0, 7 * GIB)
 
 
 @pytest.mark.parametrize(
     ("journal", "told"),
     [
-        (GONE, "no longer has the log"),
+        (GONE, "no longer has the WAL"),
         (EMPTIED, "gone or damaged"),
         (UNREADABLE, "control file"),
-        (10 * ANOTHER_LOG, "another one than the leader's"),
-        (60 * FORKED, "another one than the leader's"),
+        (10 * ANOTHER_LOG, "diverged from the leader's"),
+        (60 * FORKED, "diverged from the leader's"),
     ],
 )
-def test_a_replica_without_its_log_is_beyond_repair(journal: str, told: str) -> None:
+def test_a_replica_without_its_wal_is_beyond_repair(journal: str, told: str) -> None:
     assert told in why_beyond_repair(f"INFO: no action\n{journal}\n")
 
 

@@ -12,9 +12,10 @@ import pytest
 from holdfast.cli.common import moment_of
 from holdfast.cli.restore import entered, refuse_unreachable
 from holdfast.components.postgres.operations import read_moments
-from holdfast.components.postgres.service import dcs, dropped_tables, recovery_target
+from holdfast.components.postgres.service import dropped_tables, recovery_target, start
 from holdfast.components.postgres.service.dropped_tables import last_drop, spans
 from holdfast.components.postgres.service.partial_restore import meant
+from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.backup import Backup, Backups
@@ -25,7 +26,7 @@ from holdfast.model.restore import Moment, NoMomentError
 from holdfast.model.task import Task
 from holdfast.runner.operation import Operation, open_copy, prove, restoration
 from holdfast.wire.base import Address
-from sqlkit import facts
+from sqlkit import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
 CLUSTER = """\
@@ -160,7 +161,7 @@ def test_only_timelines_that_led_to_the_present_one_count(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("name", "note", "leader", "waits"),
     [
-        ("a", {}, "", False),
+        ("a", None, "", False),
         ("a", {"leads": ""}, "", True),
         ("a", {"leads": ""}, "b", True),
         ("a", {"leads": "b"}, "", True),
@@ -169,19 +170,20 @@ def test_only_timelines_that_led_to_the_present_one_count(tmp_path: Path) -> Non
     ],
 )
 def test_nobody_starts_before_the_restored_member_leads(
-    name: str, note: dict[str, str], leader: str, waits: bool
+    name: str, note: dict[str, str] | None, leader: str, waits: bool, tmp_path: Path
 ) -> None:
-    assert dcs.waits(name, note, leader) is waits
+    keys = {"leader": leader} | ({"restore": json.dumps(note)} if note else {})
+    assert start.may_start(facts(name=name, held=str(tmp_path / "held")), Keys(keys)) is not waits
 
 
 # The note of a restore
 
 
-def note_of(wanted: str, past: list[dict[str, Any]]) -> dict[str, Any]:
-    return recovery_target.note(facts(), wanted, past)
+def note_of(wanted: str, past: list[RestoreNote]) -> RestoreNote:
+    return recovery_target.new_note(facts(), wanted, past)
 
 
-PAST = [{"until": "2026-12-18T12:00:00+00:00", "before": 3}, {"until": "2026-12-18T14:00:00+00:00", "before": 6}]
+PAST = [RestoreNote(until=f"2026-12-18T{hour}:00:00+00:00", before=before) for hour, before in ((12, 3), (14, 6))]
 
 
 @pytest.mark.parametrize(
@@ -194,11 +196,11 @@ PAST = [{"until": "2026-12-18T12:00:00+00:00", "before": 3}, {"until": "2026-12-
     ],
 )
 def test_a_moment_lies_on_the_timeline_that_was_in_use(wanted: str, timeline: int) -> None:
-    assert note_of(wanted, PAST)["timeline"] == timeline
+    assert note_of(wanted, PAST).timeline == timeline
 
 
 def test_undo_is_the_last_moment_before_the_last_restore() -> None:
-    assert note_of("undo", PAST)["to"] == ["time", "2026-12-18 14:00:00.000000+00"]
+    assert note_of("undo", PAST).to == ("time", "2026-12-18 14:00:00.000000+00")
 
 
 # The operation

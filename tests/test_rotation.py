@@ -75,9 +75,10 @@ def test_only_browsers_get_time_to_learn_the_new_authority(phases: list[Values])
 
 
 def test_a_stand_in_is_removed_when_it_is_no_longer_wanted() -> None:
-    found = {"roles": {"app": "", "app-rotation": "", "crop-rotation": ""}}
-    assert roles.retired([{"name": "app"}], found) == ["app"]
-    assert roles.retired([{"name": "app"}, {"name": "app-rotation"}], found) == []
+    found = roles.Catalogue(False, {"app": "", "app-rotation": "", "crop-rotation": ""}, {}, [])
+    app, stand_in = (roles.Role(name, "", "LOGIN") for name in ("app", "app-rotation"))
+    assert roles.retired([app], found) == ["app"]
+    assert roles.retired([app, stand_in], found) == []
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.host.errors import TimedOut
 from sqlkit import facts, script
 
 GOOD, BAD = "", "pg_cron"
@@ -55,7 +56,7 @@ class Patroni:
 def settings(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setattr(time, "sleep", lambda _: None)
     found = script("postgres", "dynamic_config")
-    found["restart"].__globals__["last_words"] = lambda *_: 'could not access file "pg_cron"'
+    found["restart"].__globals__["start_errors"] = lambda *_: 'could not access file "pg_cron"'
     return found | {name: partial(found[name], facts()) for name in ("configure", "restart")}
 
 
@@ -85,10 +86,10 @@ def test_a_restart_that_is_only_late_takes_nothing_back(settings: dict[str, Any]
     api = Patroni(config("pg_stat_statements", former=config(GOOD)), GOOD)
 
     def late(*_: Any) -> None:
-        raise settings["LateError"]("waited 60 s in vain")
+        raise TimedOut("timed out after 60 s")
 
     settings["restart"].func.__globals__["restart_in_order"] = late
-    with pytest.raises(settings["LateError"]):
+    with pytest.raises(TimedOut):
         settings["restart"](api, paths[1])
     assert "former" in api.config
 
@@ -117,4 +118,4 @@ def test_a_member_that_is_only_just_starting_is_waited_for(settings: dict[str, A
 def test_postgresqls_own_words_are_told_once(settings: dict[str, Any]) -> None:
     log = "[9] FATAL:  terminating connection due to administrator command\n[9] FATAL:  the database system is down\n"
     log += '[12] FATAL:  could not access file "x": No such file\n[13] LOG:  down\n' * 2 + "[14] HINT:  Use less.\n"
-    assert settings["reasons"](log) == 'could not access file "x": No such file; Use less.'
+    assert settings["fatal_errors"](log) == 'could not access file "x": No such file; Use less.'

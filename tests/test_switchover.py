@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.postgres.service.facts import Facts
+from holdfast.host.errors import Failed
 from sqlkit import facts, script
 
 
@@ -73,7 +74,7 @@ def test_a_leader_is_stopped_by_its_own_number_only(tmp_path: Path) -> None:
     file = tmp_path / "postmaster.pid"
     with subprocess.Popen(("sleep", "60"), cwd=tmp_path) as postmaster, subprocess.Popen(("sleep", "60")) as other:
         file.write_text(notes(other.pid, tmp_path))
-        with pytest.raises(SystemExit, match="is none of the database"):
+        with pytest.raises(Failed, match="does not belong to the database"):
             stop(tmp_path)
         assert other.poll() is None
         assert rules == []
@@ -108,7 +109,7 @@ def test_a_leader_is_stopped_without_packet_rules_too(
         monkeypatch.setenv("PATH", str(tmp_path))
         assert script("postgres", "switchover")["stop"](tmp_path) < 5
         assert postmaster.wait(5) == -signal.SIGINT
-    assert "No such file or directory: 'nft'" in capsys.readouterr().out
+    assert "nft: No such file or directory" in capsys.readouterr().out
     nft.write_text("#!/bin/sh\necho not permitted >&2\nexit 1\n")
     nft.chmod(0o755)
     script("postgres", "switchover")["rules"]("")
@@ -131,7 +132,7 @@ def test_other_replicas_are_hung_up_on_when_no_new_connection_is_taken(tmp_path:
 
 
 def test_the_archiver_is_told_to_end_and_what_it_has_begun_is_waited_for(tmp_path: Path) -> None:
-    rest = script("postgres", "switchover")["let_archiver_rest"]
+    rest = script("postgres", "switchover")["stop_archiver"]
     pushed = tmp_path / "pushed"
     # Like the archiver, it answers the signal by waiting for the command that it has started.
     archiver = f"trap 'wait; exec sleep 60' TERM; (sleep 0.3; touch {pushed}) & echo; wait"
@@ -179,13 +180,13 @@ def switch(patroni: Patroni, candidate: str | None = None) -> list[str]:
         if "archiver" in text:
             return ""
         # One process sends to each replica.
-        return "".join(f"{number}\n" for number, name in ((71, "b"), (72, "c")) if name != values["heir"])
+        return "".join(f"{number}\n" for number, name in ((71, "b"), (72, "c")) if name != values["candidate"])
 
     def stop(data: Path, others: list[int]) -> float:
         patroni.deeds.append(f"stop {data}" + "".join(f", hang up {pid}" for pid in others))
         return 0.1
 
-    main.__globals__.update(sql=sql, stop=stop, LOOK_S=0.0)
+    main.__globals__.update(sql=sql, stop=stop, LOOP_RUN_S=0.0)
     main(facts(data="/data"), patroni, candidate)
     return patroni.deeds
 
@@ -194,7 +195,7 @@ def test_the_leader_is_stopped_between_two_looks_of_its_manager() -> None:
     assert switch(Patroni("b")) == ["checkpoint", "PATCH /config", "stop /data", "PATCH /config"]
 
 
-def test_a_wanted_heir_alone_gets_the_last_of_the_log() -> None:
+def test_a_wanted_heir_alone_gets_the_last_wal() -> None:
     deeds = ["checkpoint", "PATCH /config", "stop /data, hang up 71", "PATCH /config"]
     assert switch(Patroni("c"), "c") == deeds
     with pytest.raises(SystemExit, match="b was elected, not c"):

@@ -32,6 +32,8 @@ class Code(Enum):
     JOB_OVERRAN = "a scheduled job was still running when it was due again"
     JOB_DELAYED = "a scheduled job started late"
 
+    ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
+
     CACHE_NEARLY_FULL = "a cache that evicts nothing is about to refuse writes"
     CACHE_EVICTED_QUEUE = "a cache that holds a job queue has evicted keys"
 

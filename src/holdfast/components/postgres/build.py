@@ -32,12 +32,11 @@ from holdfast.model.terms import ArchiveTerms, DcsTerms
 
 # What all databases of a host share: programs, and what these have in common.
 PACKAGE = "postgres_tool"
-PROGRAMS = (
-    *("bootstrap", "start", "configtest", "dynamic_config", "roles", "maintenance", "switchover"),
-    *("recovery_target", "restore", "restored_copy"),
+MODULES = (
+    *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions"),
+    *("bootstrap", "configtest", "dynamic_config", "maintenance", "roles", "start", "switchover"),
+    *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
 )
-LIBRARIES = ("dcs", "dropped_tables", "facts", "partial_restore", "patroni_api", "recovery", "sessions")
-MODULES = ("__init__", *LIBRARIES, *PROGRAMS)
 SCRIPTS = ("check", "login", "rewind", "promoted")
 
 

@@ -1,7 +1,11 @@
 """An archive of pg_dump (``--format=custom``) as the text that pg_restore makes of it.
 
-It is read here because the operator's pg_restore may be missing, or older than the archive. Its layout is that of
-pg_backup_archiver.c in PostgreSQL: a table of contents, then the rows of the tables in the same order.
+`pg_restore -f -` cannot replace this. Every statement is checked and rewritten on the operator's computer
+(`dump_rules.py`), where pg_restore may be missing or older than the archive. On a database host it would be a parser
+in C that reads a stranger's file beside production, and the dump would cross the network three times: there, back as
+text, and there again.
+
+The layout is that of PostgreSQL's pg_backup_archiver.c: a table of contents, then the tables' rows in the same order.
 """
 
 import zlib

@@ -100,6 +100,11 @@ class Names:
         return f"/run/{self.runtime}/bootstrap.json"
 
     @property
+    def unpatched(self) -> str:
+        """Lists the patches of `service/sitecustomize.py` that do not fit the running Patroni, if there are any."""
+        return f"/run/{self.runtime}/unpatched.json"
+
+    @property
     def unfinished(self) -> str:
         """Is there while that member's data are not whole."""
         return f"{self.data}.unfinished"

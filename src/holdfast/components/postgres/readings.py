@@ -4,8 +4,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State, object_in
+from holdfast.model.warnings import Code, by_code
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
+_UNPATCHED = "one of Holdfast's patches does not fit this version of Patroni, so "
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
 
 
@@ -29,6 +31,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
         _role(own),
         reason,
         _facts(own, cluster) | _shares(hindrance),
+        warnings=by_code((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ())),
         remedy=_remedy(own, hindrance, patronictl) if reason else "",
     )
 

@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What servers run beside Patroni: `postgres-tool PROGRAM FACTS …` starts one of these modules.
+"""The programs that run beside Patroni: `postgres-tool PROGRAM FACTS …` starts one of these modules.
 
-All databases of a host share them. FACTS is the file that tells which one is meant (`facts.py`).
+All databases of a host share them. FACTS is the file that says which database is meant (`facts.py`).
 """

@@ -1,81 +1,80 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The first data of a cluster: postgres-tool bootstrap FACTS OPTION…, options as `initdb` takes them.
+"""The bootstrap of a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
-Patroni has one member run it when there is no database yet. If one of this name was backed up, all its servers are
-gone, and the cluster goes on with what the backups have. Only when every repository says that it has none, the
-database is a new, empty one. Until all are heard this program waits, and says for what: the answer of a storage that
-was not asked would be an empty shop.
+Patroni runs it on one member when there is no database yet. If there is a backup under this name, all servers were
+lost, and the latest state is restored. An empty database is created only if every repository says that it has no
+backup. Until all have answered this program waits, and says for what: a guess could open an empty shop.
 """
 
-import json
-import subprocess
 import sys
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import commands, files, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
 
 from .facts import Facts, read_facts
-from .recovery import Failed, Recovery, as_postgres
+from .recovery import Recovery
+from .sessions import run
 
-AGAIN_S = 10.0
+RETRY_S = 10.0
+# For initdb, and for the question to the repositories, which has shorter timeouts of its own.
+TIMEOUT_S = 3600.0
 
 
 def main(path: str, *options: str) -> None:
-    """Go on until the data are there."""
+    """Try until the data is there: there is no other way for the cluster to begin."""
     facts = read_facts(path)
-    while True:
+    for _ in polls(FOREVER, RETRY_S):
         try:
-            begin(facts, options)
+            bootstrap(facts, options)
             return
-        except (Failed, OSError, subprocess.SubprocessError) as error:
+        except (Failed, OSError) as error:
             print(error, flush=True)
-            say(facts, waits_for_backups=str(error))
-            time.sleep(AGAIN_S)
+            write_note(facts, waits_for_backups=str(error))
 
 
-def empty(facts: Facts) -> Path:
-    """Return what a person makes who knows that there was no backup, when a repository will not answer any more."""
+def empty_marker(facts: Facts) -> Path:
+    """Return the file by which an operator says that there never was a backup, when a repository is gone for good."""
     return Path(f"{facts.data}.empty")
 
 
-def begin(facts: Facts, options: Sequence[str]) -> None:
-    """Make the data. Raises Failed."""
-    is_known = not empty(facts).exists() and is_backed_up(facts)
-    # There while the data are not whole: a power cut may come (`start.py`).
+def bootstrap(facts: Facts, options: Sequence[str]) -> None:
+    """Restore the data directory, or create it. Raises Failed."""
+    has_backup = not empty_marker(facts).exists() and is_backed_up(facts)
+    # `start.py` finds this after a power cut.
     unfinished, data = Path(facts.unfinished), Path(facts.data)
     files.replace(unfinished, "")
     data.mkdir(mode=0o700, exist_ok=True)
-    if is_known:
-        print("this database was backed up: it goes on with what the backups have", flush=True)
-        say(facts, restored_to="")
-        told = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest")
-        print(told)
-        say(facts, restored_to=told.rpartition("at log time ")[2] or "the end of the newest backup")
+    if has_backup:
+        print("this database has backups: restoring its latest state", flush=True)
+        write_note(facts, restored_to="")
+        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest")
+        print(reached)
+        write_note(facts, restored_to=reached.rpartition("at log time ")[2] or "the end of the newest backup")
     else:
-        as_postgres(f"{facts.programs}/initdb", "-D", facts.data, "--username=postgres", *options)
+        run(f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S).checked()
         Path(facts.bootstrap_note).unlink(missing_ok=True)
-        files.remove(empty(facts))
-    # A mark that came back would have the data removed, with all that was committed since.
+        files.remove(empty_marker(facts))
+    # A marker that came back after a power cut would have the data removed, with all that was committed since.
     files.flush(data)
     files.remove(unfinished)
 
 
 def is_backed_up(facts: Facts) -> bool:
-    """Tell whether there is a backup. Raises Failed while nobody can know."""
-    argv = (facts.archive, "has-backup", facts.data)
-    done = subprocess.run(argv, capture_output=True, text=True, errors="replace")
-    if done.returncode:
+    """Tell whether there is a backup. Raises Failed while that is unknown."""
+    done = commands.run((facts.archive, "has-backup", facts.data), TIMEOUT_S)
+    if not done.ok:
         why = (done.stderr or done.stdout).strip()
-        way = f"if it never had any, run this on {facts.name}: touch {empty(facts)}"
+        way = f"if it never had any, run this on {facts.name}: touch {empty_marker(facts)}"
         raise Failed(f"nobody knows whether there are backups: {why}; {way}")
     return done.stdout.strip() == "yes"
 
 
-def say(facts: Facts, **note: str) -> None:
-    """Tell the probe what this program is at; the note is there until Patroni stops."""
-    files.replace(Path(facts.bootstrap_note), json.dumps(note) + "\n")
+def write_note(facts: Facts, **note: str) -> None:
+    """Tell the probe how far the bootstrap is. The note lasts until Patroni stops."""
+    files.replace(Path(facts.bootstrap_note), records.text(note) + "\n")
 
 
 if __name__ == "__main__":

@@ -1,21 +1,22 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The database's keys in the dcs, and what one of them says: that members wait while the cluster is restored."""
+"""The database's keys in the dcs: Patroni's, and ours for restores."""
 
 import json
 import ssl
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from holdfast.host import records
 from holdfast.host.dcs import Gateway, decoded, encoded
 from holdfast.host.peers import credentials
 
 from .facts import Facts
+from .restore_note import RestoreNote
 
-PATIENCE_S = 2.0
-LEADER, INITIALIZE = "leader", "initialize"
-# A restore that is under way, and those that were: until when which timeline was in use. Patroni passes over both.
+REQUEST_TIMEOUT_S = 2.0
+CONFIG, LEADER, INITIALIZE = "config", "leader", "initialize"
+# The restore in progress, and all finished ones, which say when each timeline was abandoned. Patroni ignores both.
 RESTORE, RESTORES = "restore", "restores"
-Note = Mapping[str, Any]
 
 
 class Dcs:
@@ -25,7 +26,7 @@ class Dcs:
         self.endpoints, self.gateway, self.prefix, self.context = tuple(endpoints), gateway, prefix, context
 
     def texts(self, *names: str) -> dict[str, str]:
-        """Return the values of those keys that are there, as they were at one moment. Raises DcsError."""
+        """Return the values of those keys that exist, all from one revision. Raises DcsError."""
         answer = self._txn([{"request_range": {"key": self._key(name)}} for name in names])
         found = [each["response_range"].get("kvs", []) for each in answer["responses"]]
         return {name: decoded(kvs[0].get("value", "")) for name, kvs in zip(names, found, strict=True) if kvs}
@@ -47,16 +48,20 @@ class Dcs:
         put = {"request_put": {"key": key, "value": encoded(after)}}
         return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **same}]).get("succeeded"))
 
-    def note(self) -> dict[str, Any]:
-        """Return what is noted of a restore that has not ended; nothing when there is none. Raises DcsError."""
-        found: dict[str, Any] = json.loads(self.texts(RESTORE).get(RESTORE, "{}"))
-        return found
+    def pending_restore(self) -> RestoreNote | None:
+        """Return the restore that has not ended, if there is one. Raises DcsError, Malformed."""
+        text = self.texts(RESTORE).get(RESTORE)
+        return records.parse(RestoreNote, text) if text else None
+
+    def past_restores(self) -> list[RestoreNote]:
+        """Return the restores whose data the cluster has accepted, the oldest first. Raises DcsError, Malformed."""
+        return records.parse(list[RestoreNote], self.texts(RESTORES).get(RESTORES, "[]"))
 
     def leader(self) -> str:
-        """Return who leads, "" while nobody does or whoever will is still being promoted. Raises DcsError.
+        """Return the leader; "" while there is none, or while it is still being promoted. Raises DcsError.
 
-        A replica that starts before the end of a promotion is not rewound. It may wait for ever for log of a timeline
-        that was left behind.
+        A replica that starts before the promotion has ended is not rewound. It may wait forever for WAL of an
+        abandoned timeline.
         """
         name = self.texts(LEADER).get(LEADER, "")
         told = json.loads(self.texts(f"members/{name}").get(f"members/{name}", "{}")) if name else {}
@@ -66,18 +71,10 @@ class Dcs:
         return encoded(self.prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **more: object) -> dict[str, Any]:
-        members = Gateway(self.endpoints, self.gateway, lambda: self.context, timeout_s=PATIENCE_S)
+        members = Gateway(self.endpoints, self.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
         return members.post("/kv/txn", {"success": requests, **more})
 
 
 def dcs_of(facts: Facts) -> Dcs:
     """Return the keys of a member's database."""
     return Dcs(facts.dcs, facts.gateway, facts.prefix, credentials(f"{facts.tls}/dcs"))
-
-
-def waits(name: str, note: Note, leader: str) -> bool:
-    """Return whether a member must not start now: it would lead with the data that are being replaced.
-
-    ``leads`` of a note is who has the right data and leads first, "" while nobody has. All others wait until it does.
-    """
-    return bool(note) and note["leads"] != name and (not note["leads"] or note["leads"] != leader)

@@ -1,46 +1,48 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""When a table or database was dropped or emptied last, and which: told from the log that is still on this server.
+"""Finds the last DROP or TRUNCATE of a table or database, in the WAL that is still on this server.
 
-The log names what is dropped by numbers only. The row of the catalogue that had the name is dead, but in its place
-until others need the room: it is read from there.
+WAL names objects by number only. The catalogue row that held the name is dead, but stays on its page until the room
+is reused, so the name is read from there.
 """
 
 import os
 import re
 import struct
-import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+
+from holdfast.host import commands
+from holdfast.host.waiting import FOREVER
 
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 COMMIT = re.compile(r"tx: +(\d+), lsn: (\S+), prev (\S+), desc: COMMIT (\S+ \S+) UTC(;.*)")
 ROW = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+) blk (\d+)")
 LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
-# The numbers of three catalogues. Their files may have others: the map beside them tells.
+# The OIDs of three catalogues. Their files may have other numbers: pg_filenode.map says which.
 DATABASES, TABLES, TYPES = 1262, 1259, 1247
-# A page: its size, where the list of its rows begins, the mark of a row that is there. A row: where the length of its
-# head stands, and the column that tells a table from an index.
+# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offset of t_hoff, and that of
+# pg_class.relkind.
 PAGE, ITEMS, NORMAL, HEADER, KIND = 8192, 24, 1, 22, 115
-# What a database is called while it comes back from a backup: nobody wants that one back.
+# The name of a database while a partial restore loads it. Nobody wants that one back.
 LOADING = "holdfast_loading"
 
 
 @dataclass(frozen=True)
 class Drop:
-    """What was lost (in words), the moment (UTC), and the last record of the log before it."""
+    """What was lost (in words), when (UTC), and the LSN of the last WAL record before that."""
 
     what: str
     at: str
     before: str
 
 
-# Which of some tables there are (their names): asked of the running server.
+# Asks the running server for the names of tables, given the OID of their database and their own.
 Names = Callable[[str, Iterable[str]], list[str]]
 
 
 def last_drop(data: Path, waldump: str, names: Names) -> Drop | None:
-    """Return the last time that a table or database was dropped or emptied; None when the log here has none."""
+    """Return the last drop or truncation of a table or database; None if the WAL on this server has none."""
     folder = data / "pg_wal"
     for first, last, end in spans(folder):
 
@@ -49,7 +51,7 @@ def last_drop(data: Path, waldump: str, names: Names) -> Drop | None:
 
         suspects = [line for line in dump("--rmgr=Transaction") if "; rels:" in line or "; dropped stats:" in line]
         for commit in filter(None, map(COMMIT.search, reversed(suspects))):
-            if position(commit[2]) < end and (what := lost(data, commit, dump, names)):
+            if lsn_number(commit[2]) < end and (what := lost(data, commit, dump, names)):
                 return Drop(what, commit[4], commit[3])
     return None
 
@@ -57,7 +59,7 @@ def last_drop(data: Path, waldump: str, names: Names) -> Drop | None:
 def spans(folder: Path) -> list[tuple[str, str, float]]:
     """Return the first and the last segment of every timeline that led to the present one, and where it ended.
 
-    The newest comes first. What was left behind by a restore is no part of the present.
+    The newest comes first. Timelines that a restore has abandoned do not count.
     """
     segments = sorted(each.name for each in folder.iterdir() if SEGMENT.fullmatch(each.name))
     if not segments:
@@ -65,28 +67,27 @@ def spans(folder: Path) -> list[tuple[str, str, float]]:
     present = segments[-1][:8]
     history = folder / f"{present}.history"
     lines = [line.split() for line in history.read_text().splitlines() if line.strip()] if history.exists() else []
-    ends = {present: float("inf")} | {f"{int(each[0]):08X}": position(each[1]) for each in reversed(lines)}
+    ends = {present: float("inf")} | {f"{int(each[0]):08X}": lsn_number(each[1]) for each in reversed(lines)}
     own = {timeline: [name for name in segments if name.startswith(timeline)] for timeline in ends}
     return [(own[timeline][0], own[timeline][-1], end) for timeline, end in ends.items() if own[timeline]]
 
 
-def position(text: str) -> int:
-    """Return a place in the log as a number."""
+def lsn_number(text: str) -> int:
+    """Return an LSN as a number."""
     high, low = text.split("/")
     return int(high, 16) << 32 | int(low, 16)
 
 
 def lines_of(argv: tuple[str, ...]) -> Iterator[str]:
-    """Yield what a command prints. That it ends with an error is no news: the log ends in the middle of a segment."""
-    environment = os.environ | {"TZ": "UTC", "LC_ALL": "C"}
-    with subprocess.Popen(
-        argv, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, env=environment
-    ) as tool:
-        yield from tool.stdout or ()
+    """Yield what a command prints. Its exit code means nothing: pg_waldump fails wherever the WAL ends."""
+    env = os.environ | {"TZ": "UTC", "LC_ALL": "C"}
+    # It takes as long as there is WAL; the operator's side has a timeout.
+    with commands.started(argv, FOREVER, stderr=commands.DEVNULL, env=env) as tool:
+        yield from (line.decode(errors="replace") for line in tool.stdout or ())
 
 
 def lost(data: Path, commit: re.Match[str], dump: Callable[..., Iterator[str]], names: Names) -> str:
-    """Say what a transaction dropped or emptied; "" for nothing that had data of its own for long."""
+    """Say what a transaction dropped or emptied; "" if it was nothing with lasting data."""
     subs = re.search(r"; subxacts: ([\d ]+)", commit[5])
     records = [line for xid in (commit[1], *(subs[1].split() if subs else ())) for line in dump(f"--xid={xid}")]
     rows = [found.groups() for line in records if (found := ROW.search(line))]
@@ -94,12 +95,12 @@ def lost(data: Path, commit: re.Match[str], dump: Callable[..., Iterator[str]], 
     if gone := [row.name(data) for row in deleted if row.catalogue(data) == DATABASES]:
         return "" if gone[0] == LOADING else f"database {gone[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
-        # Views, and tables of one session.
+        # Views, and temporary tables.
         return ""
     # Tables have a type of their own; an index has none.
     if any(row.catalogue(data) == TYPES for row in deleted):
         tables = [row.name(data) for row in deleted if row.catalogue(data) == TABLES and row.is_table(data)]
-        # Who writes a table anew makes a copy (pg_temp_NUMBER), and drops what is left of it.
+        # A table rewrite makes a copy (pg_temp_NUMBER), and drops what is left of it.
         copied = any(row.catalogue(data) == TYPES for row in new)
         return listed([name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped")
     if "; dropped stats:" not in commit[5]:
@@ -149,7 +150,7 @@ class Row:
         return known.get(self.file, 0)
 
     def content(self, data: Path) -> bytes:
-        """Return what the row held; nothing when others have its place."""
+        """Return what the row held; nothing if its room was reused."""
         with (self.folder(data) / str(self.file)).open("rb") as pages:
             pages.seek(self.block * PAGE)
             page = pages.read(PAGE).ljust(PAGE, b"\0")
@@ -162,5 +163,5 @@ class Row:
         return self.content(data)[4:68].rstrip(b"\0").decode(errors="replace")
 
     def is_table(self, data: Path) -> bool:
-        """Return whether a row of the list of tables is about one that holds data, or is lost."""
+        """Return whether a row of pg_class describes a table, or is lost."""
         return self.content(data)[KIND : KIND + 1] in (b"r", b"m", b"p", b"")

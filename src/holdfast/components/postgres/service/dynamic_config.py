@@ -1,13 +1,12 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What all members share, kept by Patroni in the dcs: postgres-tool dynamic_config FACTS VERB …
+"""Patroni's dynamic configuration, which all members share through the dcs: postgres-tool dynamic_config FACTS VERB …
 
-configure FILES  the shared configuration is exactly FILES together; a pause set by an operator stays
-restart FILE     no parameter waits for a restart; FILE has those that may
+configure FILES  sets it to FILES merged; an operator's pause stays
+restart FILE     restarts PostgreSQL if a parameter needs that; FILE has the parameters that can
 """
 
 import json
 import os
-import subprocess
 import sys
 import time
 import urllib.error
@@ -15,22 +14,28 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from .facts import Facts, read_facts
-from .patroni_api import Api, LateError, is_running, is_up, reasons, wait_until
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import wait_until
 
-# What the dcs has besides: an operator's pause, and the configuration before this one, which Patroni passes over.
+from .facts import Facts, read_facts
+from .patroni_api import Api, explained, is_running, is_up, members
+from .postmaster import fatal_errors
+
+# Keys that are not in the files: an operator's pause, and the previous configuration, which Patroni ignores.
 PAUSE, FORMER = "pause", "former"
-# And whom a standby site follows: `site.py` keeps that. Without it Patroni would promote.
+# And whom a standby site follows, which `site.py` sets. Without it Patroni would promote.
 STANDBY = "standby_cluster"
-# For so long all of `configure` may take.
-CONFIGURED_S = 170.0
-# For so long this program waits for a member that gets all of its data. Its caller then does, and says how far it is.
-PATIENCE_S = 20.0
-# For so long a repository of backups may be silent.
-SILENT_S = 60.0
+# For all of `configure`.
+CONFIGURE_TIMEOUT_S = 170.0
+# After this time a member that is still being cloned or restored is left to the caller, who shows its progress.
+DEFER_AFTER_S = 20.0
+# How long a backup repository may be unreachable during a bootstrap.
+REPOSITORY_TIMEOUT_S = 60.0
 # Every member reads a change within one loop of 1 s.
 READ_S = 3
-# What `bootstrap.py` says of the data.
+POLL_S = 0.25
+# The keys of the note that `bootstrap.py` writes.
 WAITS, RESTORED = "waits_for_backups", "restored_to"
 Config = dict[str, Any]
 
@@ -42,7 +47,7 @@ def merged(one: Config, other: Config) -> Config:
 
 
 def read(paths: Iterable[str]) -> Config:
-    """Return the configuration that files are together."""
+    """Return the configuration in files, merged."""
     wanted: Config = {}
     for path in paths:
         wanted = merged(wanted, json.loads(Path(path).read_text()))
@@ -55,51 +60,49 @@ def without(config: Config, *keys: str) -> Config:
 
 
 def configure(facts: Facts, api: Api, *paths: str) -> None:
-    """Have the dcs keep what files say, and wait until this member lives by it.
+    """Store the configuration in the dcs, and wait until this member runs with it.
 
-    Needs the dcs only: no member may be able to start before the configuration is right.
+    Storing needs only the dcs: a wrong configuration may keep every member from starting.
     """
     wanted, begun = read(paths), time.time()
-    until = time.monotonic() + CONFIGURED_S
+    until = time.monotonic() + CONFIGURE_TIMEOUT_S
 
     def wait(what: str, condition: Callable[[], bool]) -> None:
-        wait_until(what, lambda: condition() or put_off(facts, api, begun), until - time.monotonic())
+        wait_until(what, lambda: condition() or defer(facts, api, begun), round(until - time.monotonic()), POLL_S)
 
     try:
-        # On the first apply the cluster is only just being made: there is no configuration to change until it is.
-        wait("the dcs takes the configuration", lambda: is_taken(api, wanted))
-        wait("PostgreSQL runs here and the cluster has a leader", lambda: is_up(api))
-    except LateError as error:
-        sys.exit(f"{error}: {last_words(facts, begun)}")
-    if moment := bootstrap_note(facts, RESTORED):
-        print(f"the database comes from its backups: it has all that was written until {moment}, and nothing later")
+        # On the first apply there is no configuration to change until the bootstrap has ended.
+        wait("the dcs to accept the configuration", lambda: is_taken(api, wanted))
+        wait("PostgreSQL to run here, and the cluster to have a leader", lambda: is_up(api))
+    except Failed as error:
+        sys.exit(f"{error}: {start_errors(facts, begun)}")
+    if until_when := bootstrap_note(facts, RESTORED):
+        print(f"the database comes from its backups: it has all writes until {until_when}, and none after that")
         Path(facts.bootstrap_note).unlink()
     # Only then is it known which parameters need a restart.
     time.sleep(READ_S)
 
 
-def put_off(facts: Facts, api: Api, begun: float) -> bool:
-    """Have the caller come back when all data are there, which may take hours; False when that is not the reason."""
+def defer(facts: Facts, api: Api, begun: float) -> bool:
+    """Exit with EX_TEMPFAIL while data is cloned or restored, which may take hours; otherwise return False."""
     waited_s, why = time.time() - begun, bootstrap_note(facts, WAITS)
-    if why and waited_s > SILENT_S:
+    if why and waited_s > REPOSITORY_TIMEOUT_S:
         sys.exit(f"the database has no data yet: {why}")
-    if waited_s > PATIENCE_S and not why:
-        states = [each["state"] for each in api.try_to_ask("/cluster").get("members", [])]
-        own = api.try_to_ask("/patroni").get("state")
-        if own == "creating replica" or "running custom bootstrap script" in states:
-            print("the rest is done when all data are there")
+    if waited_s > DEFER_AFTER_S and not why:
+        restoring = any(each["state"] == "running custom bootstrap script" for each in members(api))
+        if restoring or api.try_to_ask("/patroni").get("state") == "creating replica":
+            print("this step continues when all data has arrived")
             sys.exit(os.EX_TEMPFAIL)
     return False
 
 
 def bootstrap_note(facts: Facts, key: str) -> str:
-    """Return what `bootstrap.py` says on this member, "" when it says nothing of that."""
-    path = Path(facts.bootstrap_note)
-    return str(read([str(path)]).get(key, "")) if path.exists() else ""
+    """Return a value from the note of `bootstrap.py` on this member; "" if there is none."""
+    return records.read_or(dict[str, str], Path(facts.bootstrap_note), {}).get(key, "")
 
 
 def is_taken(api: Api, wanted: Config) -> bool:
-    """Set the configuration; no while Patroni's API is not open yet, or the dcs does not take it (50x)."""
+    """Set the configuration. False while Patroni's API is not open yet, or the dcs does not take it (50x)."""
     try:
         current = api.ask("/config")
         if wanted != without(current, PAUSE, STANDBY, FORMER):
@@ -129,34 +132,32 @@ def is_current(api: Api) -> bool:
 
 
 def restart(facts: Facts, api: Api, path: str) -> None:
-    """Restart PostgreSQL here. When it does not come up, all members get back what they had before."""
+    """Restart PostgreSQL here. If it does not come up, roll the configuration back for all members."""
     begun = time.time()
     try:
         restart_in_order(api)
-    except (LateError, OSError):
-        why = last_words(facts, begun)
+    except (Failed, OSError):
+        why = start_errors(facts, begun)
         if is_running(api) or not why:
-            # Late, and no fault of the parameters.
+            # It is only slow: the parameters are not to blame.
             raise
-        former = put_back(api)
+        former = roll_back(api)
         if not former:
             sys.exit(f"PostgreSQL does not come up after its restart: {why}")
-        print(f"{why}; the former configuration is back")
-        wait_until(
-            f"PostgreSQL runs here again, with the former configuration; before: {why}", lambda: is_up(api), 60
-        )
+        print(f"{why}; rolled back to the previous configuration")
+        wait_until(f"PostgreSQL to start with the previous configuration, after: {why}", lambda: is_up(api), 60)
         wrong = ", ".join(changed(read([path]), former)) or "its new parameters"
-        sys.exit(f"PostgreSQL does not start with {wrong}; all members have the former ones again: {why}")
+        sys.exit(f"PostgreSQL does not start with {wrong}; all members have the previous values again: {why}")
 
 
 def changed(wanted: Config, former: Config) -> list[str]:
-    """Return the parameters that are others than before."""
+    """Return the parameters that differ from the previous configuration."""
     old = former["postgresql"]["parameters"]
     return [f"{name} = {each}" for name, each in wanted["postgresql"]["parameters"].items() if old.get(name) != each]
 
 
 def restart_in_order(api: Api) -> None:
-    """Restart this member, after its leader where that has to come first. Raises LateError and OSError."""
+    """Restart this member, after its leader where that has to come first. Raises Failed and OSError."""
     restart_one(api)
     if not is_current(api):
         # A replica cannot have less of a resource (max_connections, …) than its leader: when a value went down,
@@ -164,25 +165,25 @@ def restart_in_order(api: Api) -> None:
         leader = leader_api(api)
         if leader and not is_current(leader):
             restart_one(leader)
-            wait_until("the leader's change has arrived here", lambda: is_up(api), 30)
+            wait_until("the leader's change to arrive here", lambda: is_up(api), 30)
             time.sleep(2)
         restart_one(api)
-    wait_until("no parameter waits for a restart", lambda: is_up(api) and is_current(api), 30)
+    wait_until("the new parameters to take effect", lambda: is_up(api) and is_current(api), 30)
 
 
 def restart_one(api: Api) -> None:
-    """Restart a member if it has to, and wait until it runs. Raises LateError and OSError."""
+    """Restart a member if it has to, and wait until it runs. Raises Failed and OSError."""
     try:
         api.ask("/restart", "POST", {"restart_pending": True}, timeout=90)
     except urllib.error.HTTPError as error:
         # A long recovery is no failure.
-        if "still starting" not in (text := said(error)):
-            raise LateError(text) from None
-    wait_until(f"{api.url} runs again", lambda: is_up(api), 60)
+        if "still starting" not in (text := explained(error)):
+            raise Failed(text) from None
+    wait_until(f"{api.url} to run again", lambda: is_up(api), 60)
 
 
 def leader_api(api: Api) -> Api | None:
-    """Return how the leader is asked, when it is another member."""
+    """Return the leader's API, if it is another member."""
     for each in api.ask("/cluster")["members"]:
         url = each["api_url"].removesuffix("/patroni")
         if each["role"] == "leader" and url != api.url:
@@ -190,7 +191,7 @@ def leader_api(api: Api) -> Api | None:
     return None
 
 
-def put_back(api: Api) -> Config | None:
+def roll_back(api: Api) -> Config | None:
     """Give all members the configuration from before the last change, and return it; None when there was none."""
     current = api.ask("/config")
     former: Config | None = current.get(FORMER)
@@ -199,21 +200,14 @@ def put_back(api: Api) -> Config | None:
     return former
 
 
-def last_words(facts: Facts, since: float) -> str:
-    """Return why PostgreSQL did not start since then, as it said itself."""
+def start_errors(facts: Facts, since: float) -> str:
+    """Return the fatal errors that PostgreSQL has logged since a Unix time."""
     argv = ["journalctl", "--quiet", "--no-pager", "--output=cat", f"--unit={facts.unit}", f"--since=@{since:.0f}"]
-    return reasons(subprocess.run(argv, capture_output=True, text=True, timeout=20).stdout)
-
-
-def said(error: Exception) -> str:
-    """Return a failure in words."""
-    if isinstance(error, urllib.error.HTTPError):
-        return f"{error.url}: {error.code} {error.read().decode(errors='replace').strip()}"
-    return str(error) if isinstance(error, LateError) else f"{type(error).__name__}: {error}"
+    return fatal_errors(commands.run(argv, 20).stdout)
 
 
 def main(path: str, verb: str, *files: str) -> None:
-    """Do what the words ask for."""
+    """Run a verb."""
     facts = read_facts(path)
     api = Api(facts.url, facts.tls)
     if verb == "configure":
@@ -227,5 +221,5 @@ def main(path: str, verb: str, *files: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (OSError, ValueError, KeyError, LateError) as error:
-        sys.exit(said(error))
+    except (OSError, ValueError, KeyError, Failed) as error:
+        sys.exit(explained(error))

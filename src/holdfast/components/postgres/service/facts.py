@@ -1,9 +1,10 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What the programs must know of the member that they work for."""
+"""What the programs must know about the member that they work for."""
 
-import json
 from dataclasses import dataclass
 from pathlib import Path
+
+from holdfast.host import records
 
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups")
 
@@ -12,15 +13,15 @@ AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups
 class Facts:
     """One member of one database on this host.
 
-    ``name``: of the host. ``url``: where its Patroni answers. ``programs``: the folder of the server's own programs.
-    ``conninfo``: what ``psql -d`` takes here. ``tls``: the folder of its certificates. ``run``: a folder for as long
-    as Patroni runs; ``upkeep``: that of the program that a timer runs. ``dcs``: host:port of its members, the nearest
-    first; below ``prefix`` are the database's keys. ``archive``: the program that has the backups, "" without any.
+    ``name``: of the host. ``url``: of its Patroni's API. ``programs``: the folder of PostgreSQL's binaries.
+    ``conninfo``: what ``psql -d`` takes here. ``tls``: the folder of its certificates. ``run``, ``upkeep``: the
+    runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of its members, the nearest first; the
+    database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without backups.
     ``roles``: the file with the roles and their passwords.
 
-    Files that tell something: ``held`` why this member waits while the cluster is restored, ``bootstrap_note`` how a
-    new cluster gets its first data. ``unfinished`` is there while these are not whole, ``strict`` while commits wait
-    for a replica in any case, with what ends that.
+    Marker files: ``held`` says why this member waits during a restore, ``bootstrap_note`` how far the bootstrap of a
+    new cluster is. ``unfinished`` exists until that has ended. ``strict`` exists while a restore has switched
+    ``synchronous_mode_strict`` on, and holds the earlier value.
     """
 
     name: str
@@ -46,10 +47,10 @@ class Facts:
 
     @property
     def archived(self) -> Path:
-        """A file that is there while this member is held, once all its WAL is in the archive."""
+        """A file that exists while this member is held, once all its WAL is in the archive."""
         return Path(self.held).with_suffix(".archived")
 
 
 def read_facts(path: str) -> Facts:
-    """Return what a file tells."""
-    return Facts(**json.loads(Path(path).read_text()))
+    """Return the facts in a file. Raises OSError, Malformed."""
+    return records.read(Facts, Path(path))

@@ -5,17 +5,21 @@ import json
 import re
 from pathlib import Path
 
+from holdfast.host import records
 from holdfast.model.site_state import Report
 
 from .facts import Facts
-from .sessions import run
+from .sessions import psql
+from .standby import History
 
 SLOT = "other_site"
-# Of so many timelines the origin is compared.
+# The origins of this many timelines are compared.
 TIMELINES = 64
+# Its statements have a timeout of their own; this one is for a server that hangs.
+TIMEOUT_S = 30.0
 SEGMENT = re.compile("[0-9A-F]{24}")
-# Only a session for replication can ask for the timeline that a standby replays.
-QUESTIONS = r"""
+# Only a replication connection can ask for the timeline that a standby replays.
+QUERIES = r"""
 SET statement_timeout = '2s'; SET synchronous_commit = local; SET search_path = '';
 IDENTIFY_SYSTEM \gset
 SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat') IS NOT NULL AS made \gset
@@ -27,7 +31,7 @@ SELECT NOT pg_is_in_recovery() AS writes, to_regclass('public.holdfast_heartbeat
     INSERT INTO public.holdfast_heartbeat VALUES (:timeline, :'host', now(), 1)
         ON CONFLICT (timeline) DO UPDATE SET at = now(), beats = holdfast_heartbeat.beats + 1;
 \endif
--- Patroni makes a missing slot anew, but not one that has lost its log.
+-- Patroni recreates a missing slot, but not one that has lost its WAL.
 SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
     WHERE slot_name = :'slot' AND wal_status = 'lost' AND NOT active \gset
 SELECT json_build_object(
@@ -43,27 +47,21 @@ FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :time
 
 
 def start_of(segment: str, facts: Facts) -> int:
-    """Return the position in the log at which the segment with a name begins."""
+    """Return the LSN at which a WAL segment begins."""
     return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
 
 def beat(facts: Facts, term: int) -> Report:
-    """Write a heartbeat if this member leads, and return how it is. Raises Failed or OSError while it is down."""
-    data = Path(facts.data)
-    session = f"port={facts.port} dbname=postgres replication=database connect_timeout=2"
-    values = ("-vON_ERROR_STOP=1", f"-vhost={facts.name}", f"-vslot={SLOT}", f"-vtimelines={TIMELINES}")
-    found = json.loads(run(data, "psql", "-XqAt", *values, "-d", session, stdin=QUESTIONS))
-    log = data / "pg_wal"
-    names = sorted(each.name for each in log.iterdir())
+    """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
+    session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
+    values = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
+    found = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **values))
+    wal = Path(facts.data, "pg_wal")
+    names = sorted(each.name for each in wal.iterdir())
     histories = [name for name in names if name.endswith(".history")][-TIMELINES:]
-    details = {
-        "system": found["system"],
-        "authors": found["authors"] or {},
-        # The last line of a history has the parent timeline, and where this one left it.
-        "forks": {
-            str(int(name[:8], 16)): (log / name).read_text().splitlines()[-1].split()[:2] for name in histories
-        },
-        "oldest": min(start_of(name, facts) for name in names if SEGMENT.fullmatch(name)),
-    }
+    # The last line of a history file has the parent timeline, and the LSN at which this one forked off.
+    forks = {str(int(name[:8], 16)): (wal / name).read_text().splitlines()[-1].split()[:2] for name in histories}
+    oldest = min(start_of(name, facts) for name in names if SEGMENT.fullmatch(name))
+    details = records.dump(History(found["system"], found["authors"] or {}, forks, oldest))
     position, until, transactions = [found["timeline"], found["lsn"]], found["until"], found["transactions"]
     return Report(term, found["writes"], False, found["follows"], position, until or 0.0, details, transactions or 0)

@@ -1,29 +1,34 @@
 #!/usr/bin/python3
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What an application's database knows of its releases, and who watches over a migration there.
+"""Records an application's releases in its database, and watches the locks of a migration there.
 
 migrations ENVIRONMENT USER list NAME            as JSON: the releases of an application, and when they were noted
 migrations ENVIRONMENT USER note NAME RELEASE
 migrations ENVIRONMENT USER now
 migrations ENVIRONMENT USER watch SINCE SECONDS  until standard input ends; see `watch`
 
-ENVIRONMENT is the file with DATABASE_URL. The database is entered as the application enters it, by USER on this host.
+ENVIRONMENT is the file with DATABASE_URL. This program runs as USER, and logs in as the application does.
 """
 
 import json
 import os
 import pwd
 import select
-import subprocess
 import sys
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-PSQL = "/usr/lib/postgresql/17/bin/psql"
-# Whoever waits for a table lock keeps everybody waiting who comes later: after this time it gives way.
-WAIT_S = 2.0
-LOOK_S = 0.5
+from holdfast.host import commands
+from holdfast.host.waiting import FOREVER
+
+PSQL = ("/usr/lib/postgresql/17/bin/psql", "-XqAt", "-vON_ERROR_STOP=1", "-f", "-")
+# Connections and statements have shorter ones of their own.
+QUERY_TIMEOUT_S = 120.0
+# All later sessions queue behind one that waits for a table lock, so a migration is cancelled after this wait.
+LOCK_WAIT_S = 2.0
+POLL_S = 0.5
 QUIET, GAVE_WAY, HELD_UP = 0, 3, 4
 # Nothing of the application's may take the place of what is called here.
 SESSION = "-c search_path=pg_catalog -c statement_timeout=10s -c lock_timeout=2s"
@@ -44,7 +49,7 @@ COMMIT;
 """
 # Sessions that began with the migration, on its host; locks by which others cannot write, or not even read; who waits
 # for one, and who has one that customers wait for.
-LOOK = """
+LOCKS = """
 WITH own AS (
     SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user
     AND client_addr IS NOT DISTINCT FROM inet_client_addr() AND backend_start >= :'since'
@@ -73,17 +78,18 @@ Data = dict[str, Any]
 
 
 def main(environment: str, user: str, verb: str, *rest: str) -> None:
-    """Do what the words ask for, as the application's user."""
+    """Run a verb, as the application's user."""
     login = login_of(Path(environment).read_text())
     become(user)
     if verb == "list":
-        print(asked(login, LIST, name=rest[0]))
+        print(query(login, LIST, name=rest[0]))
     elif verb == "note":
-        asked(login, NOTE, name=rest[0], release=rest[1])
+        query(login, NOTE, name=rest[0], release=rest[1])
     elif verb == "now":
-        print(asked(login, "SELECT now();"))
+        print(query(login, "SELECT now();"))
     elif verb == "watch":
-        sys.exit(watch(Session(login), rest[0], float(rest[1])))
+        with ExitStack() as processes:
+            sys.exit(watch(Session(login, processes), rest[0], float(rest[1])))
     else:
         sys.exit(__doc__)
 
@@ -110,55 +116,58 @@ def become(user: str) -> None:
     os.chdir("/")
 
 
-def asked(login: dict[str, str], text: str, **values: str) -> str:
-    """Return what statements print; ends the program with the server's words when they fail."""
+def query(login: dict[str, str], text: str, **values: str) -> str:
+    """Return what statements print; exits with the server's error if they fail."""
     given = [f"-v{name}={value}" for name, value in values.items()]
-    argv = [PSQL, "-XqAt", "-vON_ERROR_STOP=1", *given, "-f", "-"]
-    done = subprocess.run(argv, input=text, env=login, capture_output=True, text=True, errors="replace")
-    if done.returncode:
-        sys.exit(f"the database does not tell: {' / '.join(done.stderr.strip().splitlines()[-3:])}")
+    done = commands.run((*PSQL, *given), QUERY_TIMEOUT_S, feed=text, env=login)
+    if not done.ok:
+        sys.exit(f"cannot query the database: {done.failure}")
     return done.stdout.strip()
 
 
 class Session:
-    """A session that is kept open, and opened again when its server is gone."""
+    """A session that is kept open, and reopened when its server is gone. It ends when ``processes`` is closed."""
 
-    def __init__(self, login: dict[str, str]) -> None:
-        self.login = login
-        self.psql: subprocess.Popen[str] | None = None
+    def __init__(self, login: dict[str, str], processes: ExitStack) -> None:
+        self.login, self.processes = login, processes
+        self.pipes: tuple[IO[bytes], IO[bytes]] | None = None
 
     def ask(self, text: str) -> str:
-        """Return the one line that a statement prints; "" when there is no answer."""
-        if self.psql is None or self.psql.poll() is not None:
-            pipe, quiet = subprocess.PIPE, subprocess.DEVNULL
-            argv = [PSQL, "-XqAt", "-vON_ERROR_STOP=1", "-f", "-"]
-            self.psql = subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=quiet, env=self.login, text=True)
-        assert self.psql.stdin
-        assert self.psql.stdout
-        try:
-            self.psql.stdin.write(text)
-            self.psql.stdin.flush()
-            return self.psql.stdout.readline().strip()
-        except BrokenPipeError:
-            return ""
+        """Return the one line that a statement prints; "" if there is no answer."""
+        if self.pipes is None:
+            # It lasts as long as the migration.
+            started = commands.started(PSQL, FOREVER, stdin=commands.PIPE, stderr=commands.DEVNULL, env=self.login)
+            psql = self.processes.enter_context(started)
+            assert psql.stdin
+            assert psql.stdout
+            self.pipes = psql.stdin, psql.stdout
+        (statements, answers), line = self.pipes, b""
+        with suppress(BrokenPipeError):
+            statements.write(text.encode())
+            statements.flush()
+            line = answers.readline()
+        if not line:
+            self.pipes = None
+            self.processes.close()
+        return line.decode(errors="replace").strip()
 
 
 def watch(session: Session, since: str, longest_lock_s: float) -> int:
     """Watch over a migration that began on this host; return what had to be done. It ends with standard input.
 
-    - It waits for a table: behind it wait all customers who come later. After `WAIT_S` it gives way: its statement is
-      cancelled, and who was in its way is said.
+    - It waits for a table: behind it wait all customers who come later. After `LOCK_WAIT_S` its statement is
+      cancelled, and the blocking sessions are named.
     - Customers wait for what it has locked: after so many seconds it is cancelled, too.
 
     `lock_timeout` would do the first only for clients that take settings from outside. It also ends what harms nobody
     while it waits, such as CREATE INDEX CONCURRENTLY, which leaves an invalid index then.
     """
-    ended, look = QUIET, LOOK.replace(":'since'", f"'{since}'")
-    while not select.select([sys.stdin], [], [], LOOK_S)[0]:
+    ended, locks = QUIET, LOCKS.replace(":'since'", f"'{since}'")
+    while not select.select([sys.stdin], [], [], POLL_S)[0]:
         # No answer: the leader moves, which the migration notices itself.
-        found = json.loads(session.ask(look) or "{}")
+        found = json.loads(session.ask(locks) or "{}")
         for each in found.get("waits") or ():
-            if each["seconds"] >= WAIT_S and cancelled(session, each):
+            if each["seconds"] >= LOCK_WAIT_S and cancelled(session, each):
                 say(f"it waited for table {each['table']} behind {behind(each['behind'] or [])}")
                 ended = max(ended, GAVE_WAY)
         for each in found.get("holds") or ():
@@ -181,10 +190,10 @@ def behind(sessions: list[Data]) -> str:
 def described(session: Data) -> str:
     """Say who a session is, since when it is busy, and with what."""
     name = session["application"] or session["user"] or "a prepared transaction"
-    query = " ".join((session["query"] or "").split())[:200]
+    statement = " ".join((session["query"] or "").split())[:200]
     state = f", {session['state']}" if session["state"] not in (None, "active") else ""
     since = f" since {session['since']} UTC" if session["since"] else ""
-    return f"process {session['pid']} ({name}{since}{state}): {query}".rstrip(": ")
+    return f"process {session['pid']} ({name}{since}{state}): {statement}".rstrip(": ")
 
 
 def say(text: str) -> None:

@@ -1,20 +1,24 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""A table or a database out of a copy comes back into the running server. Its owner loads it, with his own rights."""
+"""Partial restore: one table or database of a restored copy is loaded into production, with its owner's rights."""
 
+import os
 import re
-import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .dropped_tables import LOADING
-from .sessions import Failed, databases, environment_of, login, owner_of, program, run, sql, way
+from holdfast.host import commands
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER
 
-# What comes back while something of its name is there is put beside it: into this schema, or a database named so.
+from .dropped_tables import LOADING
+from .sessions import PSQL_OPTIONS, binaries, connection, databases, environment_of, owner_of, sql, tool
+
+# If production has something of that name, a table goes into this schema, and a database gets this suffix.
 RESTORED = "restored"
 NAME = r'"(?:[^"]|"")+"'
-# A row: the number of an object's catalogue, its own, its kind, and its whole name, which is the same everywhere.
+# What a table depends on. A row: the OID of the object's catalogue, its own OID, its kind, and its qualified name.
 NEEDED = """
 WITH RECURSIVE tables (oid) AS (
     SELECT :'table'::regclass::oid UNION SELECT inhrelid FROM pg_inherits JOIN tables ON inhparent = tables.oid),
@@ -58,51 +62,51 @@ JOIN pg_namespace ON pg_namespace.oid = extnamespace
 WHERE nspname IN ('public', 'pg_catalog') AND extname <> 'plpgsql'
 AND NOT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = extname AND trusted);
 """
-# Between the columns of an answer: no name has it.
+# Separates the columns of a result: no name contains it.
 SPLIT = "\x1f"
 
 
-def give(copy: Path, production: Path, database: str, table: str) -> str:
-    """Bring a table or a database back; say where it is now. Raises Failed."""
+def restore_part(copy: Path, production: Path, database: str, table: str) -> str:
+    """Restore a table, or with ``table`` "" a database; say where it is now. Raises Failed."""
     if not table:
-        return give_database(copy, production, database)
-    return give_table(copy, production, database or only_one_with(copy, table), table)
+        return restore_database(copy, production, database)
+    return restore_table(copy, production, database or only_one_with(copy, table), table)
 
 
-def give_database(copy: Path, production: Path, name: str) -> str:
-    """Bring a whole database back, under another name when there is one of its name. Raises Failed."""
+def restore_database(copy: Path, production: Path, name: str) -> str:
+    """Restore a whole database, under another name if its own is taken. Raises Failed."""
     if name not in databases(copy):
-        raise Failed(f"there was no database {name}; there were: {', '.join(databases(copy))}")
+        raise Failed(f"the backup has no database {name}; it has: {', '.join(databases(copy))}")
     there = databases(production)
     target = f"{name}_{RESTORED}" if name in there else name
     if target in there:
-        raise Failed(f"{target} is there from an earlier time: DROP DATABASE it, or rename it")
+        raise Failed(f"database {target} exists already: drop or rename it first")
     owner = owner_of(copy, name)
-    # It gets its name when it is whole: an empty one would pass for it after a power cut.
+    # It gets its name when it is complete: an empty one would pass for it after a power cut.
     names = {"loading": LOADING, "target": target, "owner": owner}
     sql(production, "postgres", 'DROP DATABASE IF EXISTS :"loading"', **names)
     sql(production, "postgres", 'CREATE DATABASE :"loading" OWNER :"owner" TEMPLATE template0', **names)
     try:
         sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **names)
-        # Only the superuser may make some extensions. Now, while nothing of the owner's is there.
+        # Only the superuser may create some extensions: now, before any code of the owner's is there.
         extensions = rows(copy, name, EXTENSIONS)
         sql(production, LOADING, "".join(f"{make};\n" for make, _ in extensions))
         there_now = (f"--exclude-extension={extension}" for _, extension in extensions)
-        pour(production, LOADING, owner, [dump(copy, name, *there_now)])
+        load(production, LOADING, owner, [dump(copy, name, *there_now)])
         sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **names)
     except Failed:
         sql(production, "postgres", 'DROP DATABASE :"loading"', **names)
         raise
-    return f"database {name} is back" + (f" as {target}: the present one stays as it is" if target != name else "")
+    return f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
 
 
-def give_table(copy: Path, production: Path, database: str, table: str) -> str:
-    """Bring a table back with its indexes, into a schema of its own when there is one of its name. Raises Failed."""
+def restore_table(copy: Path, production: Path, database: str, table: str) -> str:
+    """Restore a table with its indexes, into another schema if its name is taken. Raises Failed."""
     if database not in databases(production):
-        raise Failed(f"there is no database {database} now: bring all of it back, without --table")
+        raise Failed(f"database {database} no longer exists: restore all of it, without --table")
     found = known_as(copy, database, table)
     if not found:
-        raise Failed(f"there was no table {table} in {database}")
+        raise Failed(f"the backup has no table {table} in {database}")
     name, owner = found, owner_of(production, database)
     if is_there(production, database, found):
         # The copy is thrown away: there the table can move with all that belongs to it.
@@ -110,13 +114,13 @@ def give_table(copy: Path, production: Path, database: str, table: str) -> str:
         sql(copy, database, move, there=RESTORED, table=found)
         name = f"{RESTORED}.{found[len(schema_of(found)) + 1 :]}"
         if is_there(production, database, name):
-            raise Failed(f"{name} is there from an earlier time: DROP TABLE {name}, or rename it")
+            raise Failed(f"table {name} exists already: drop or rename it first")
         sql(production, database, 'CREATE SCHEMA IF NOT EXISTS :"there"', owner, there=RESTORED)
     with tempfile.TemporaryDirectory() as folder:
         parts = [*missing(copy, production, database, name, Path(folder))]
-        pour(production, database, owner, [*parts, dump(copy, database, f"--table-and-children={name}")])
+        load(production, database, owner, [*parts, dump(copy, database, f"--table-and-children={name}")])
     count = sql(production, database, "SELECT count(*) FROM :table", owner, table=name)
-    beside = f" as {name}: the present one stays as it is" if name != found else ""
+    beside = f" as {name}: the current one is unchanged" if name != found else ""
     return f"table {found} is back in {database}{beside}; {count} rows"
 
 
@@ -127,14 +131,14 @@ def only_one_with(copy: Path, table: str) -> str:
     """Return the database that has a table. Raises Failed unless there is exactly one."""
     names = [name for name in databases(copy) if known_as(copy, name, table)]
     if not names:
-        raise Failed(f"there was no table {table} in any database")
+        raise Failed(f"the backup has no table {table} in any database")
     if len(names) > 1:
-        raise Failed(f"{' and '.join(names)} had a table {table}: name one of them, with --database")
+        raise Failed(f"{' and '.join(names)} each have a table {table}: choose one with --database")
     return str(names[0])
 
 
 def known_as(data: Path, database: str, table: str) -> str:
-    """Return a table's whole name, as SQL takes it; "" when it is not there."""
+    """Return a table's qualified name, quoted for SQL; "" when it is not there."""
     return meant(table, [(schema, name, whole) for schema, name, whole in rows(data, database, TABLES)])
 
 
@@ -154,7 +158,7 @@ def meant(text: str, tables: Sequence[tuple[str, str, str]]) -> str:
 
 
 def schema_of(whole: str) -> str:
-    """Return the schema of a table's whole name, as SQL takes it."""
+    """Return the schema of a table's qualified name, quoted for SQL."""
     found = re.match(f"{NAME}|[^.]+", whole)
     return found[0] if found else ""
 
@@ -164,13 +168,13 @@ def is_there(data: Path, database: str, whole: str) -> bool:
     return bool(sql(data, database, "SELECT to_regclass(:'whole') IS NOT NULL", whole=whole) == "t")
 
 
-def rows(data: Path, database: str, question: str, **values: str) -> list[list[str]]:
+def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
     """Return the rows of an answer."""
-    text = sql(data, database, f"\\pset fieldsep '{SPLIT}'\n{question}", **values)
+    text = sql(data, database, f"\\pset fieldsep '{SPLIT}'\n{query}", **values)
     return [line.split(SPLIT) for line in text.splitlines() if line]
 
 
-# What comes along
+# Dumping and loading
 
 
 def missing(copy: Path, production: Path, database: str, table: str, folder: Path) -> Iterator[tuple[str, ...]]:
@@ -181,44 +185,40 @@ def missing(copy: Path, production: Path, database: str, table: str, folder: Pat
     numbers = {f"{catalogue} {number}" for catalogue, number, kind, _ in gone if kind != "sequence"}
     if numbers:
         whole, chosen = folder / "all", folder / "list"
-        run(copy, "pg_dump", *way(copy), "-d", database, "--section=pre-data", "-Fc", "-f", str(whole))
-        listed = run(copy, "pg_restore", "-l", str(whole))
+        tool(copy, "pg_dump", *connection(copy), "-d", database, "--section=pre-data", "-Fc", "-f", str(whole))
+        listed = tool(copy, "pg_restore", "-l", str(whole))
         # NUMBER; CATALOGUE OBJECT KIND …
         lines = [line for line in listed.splitlines() if " ".join(line.split()[1:3]) in numbers]
         chosen.write_text("\n".join(lines) + "\n")
-        yield (program(copy, "pg_restore"), "--no-owner", "-L", str(chosen), "-f", "-", str(whole))
+        yield (f"{binaries(copy)}/pg_restore", "--no-owner", "-L", str(chosen), "-f", "-", str(whole))
     if sequences:
         yield dump(copy, database, *sequences)
 
 
 def dump(copy: Path, database: str, *what: str) -> tuple[str, ...]:
     """Return the command that prints a database, or some of it. Whoever loads it is the owner of all."""
-    return program(copy, "pg_dump"), "--no-owner", *way(copy), "-d", database, *what
+    return f"{binaries(copy)}/pg_dump", "--no-owner", *connection(copy), "-d", database, *what
 
 
-def pour(production: Path, database: str, owner: str, parts: Sequence[tuple[str, ...]]) -> None:
-    """Load what commands print into the running server, as the owner: all of it or nothing. Raises Failed."""
-    name, *words = login(production, database, owner)
-    load = (program(production, name), *words, "-o", "/dev/null")
-    environment = environment_of(owner)
+def load(production: Path, database: str, owner: str, parts: Sequence[tuple[str, ...]]) -> None:
+    """Load what commands print into production, as the owner, in one transaction. Raises Failed."""
+    psql = (f"{binaries(production)}/psql", *PSQL_OPTIONS, *connection(production, owner), "-d", database)
+    env = os.environ | environment_of(owner)
+    # No timeouts: it takes as long as the data is large.
     with (
-        tempfile.TemporaryFile("w+") as said,
-        subprocess.Popen(load, stdin=subprocess.PIPE, stderr=said, env=environment) as sink,
+        tempfile.TemporaryFile("w+", errors="replace") as errors,
+        commands.started(psql, FOREVER, stdin=commands.PIPE, stdout=commands.DEVNULL, stderr=errors, env=env) as sink,
     ):
         assert sink.stdin
-        with suppress(BrokenPipeError):
-            sink.stdin.write(b"BEGIN;\n")
-            sink.stdin.flush()
-            for part in parts:
-                if subprocess.run(part, stdout=sink.stdin, stderr=said).returncode:
-                    # Not its end, which would look like that of the data.
-                    sink.kill()
-                    break
-            sink.stdin.write(b"COMMIT;\n")
-            sink.stdin.flush()
-        with suppress(BrokenPipeError):
-            sink.stdin.close()
+        with suppress(BrokenPipeError), sink.stdin as statements:
+            statements.write(b"BEGIN;\n")
+            statements.flush()
+            if all(commands.run(part, FOREVER, stdout=statements, stderr=errors).ok for part in parts):
+                statements.write(b"COMMIT;\n")
+            else:
+                # The end of its input would look like the end of the data.
+                sink.kill()
         if sink.wait():
-            said.seek(0)
-            why = " / ".join(said.read().strip().splitlines()[-3:])
-            raise Failed(f"nothing came back: {why}; restore --beside opens a copy that has all")
+            errors.seek(0)
+            why = " / ".join(errors.read().strip().splitlines()[-3:])
+            raise Failed(f"nothing was restored: {why}; restore --beside opens a complete copy")

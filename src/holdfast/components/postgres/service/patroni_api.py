@@ -1,20 +1,20 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""What the programs share: Patroni's API, waiting, and PostgreSQL's own words."""
+"""Patroni's REST API, and what its answers mean."""
 
+import http.client
 import json
-import re
 import ssl
-import time
+import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-# Of a server that is told to stop, each session says so as well.
-_REASON = re.compile(r"\b(?:FATAL|PANIC|HINT):  (?!terminating |the database system is )(.+)")
-
-
-class LateError(Exception):
-    """What was waited for did not come; the message says what."""
+# An answer of Patroni's, or its dynamic configuration.
+Json = Mapping[str, Any]
+# Any PATCH of the configuration wakes Patroni's loop; removing a key that is not there changes nothing.
+WAKE_UP = {"holdfast": None}
+# Once woken, the loop has run within this time, and does not run again before its loop_wait of 1 s is over.
+LOOP_RUN_S = 0.25
 
 
 class Api:
@@ -38,23 +38,27 @@ class Api:
         except ValueError:
             return text
 
-    def try_to_ask(self, path: str) -> Any:
-        """Return the answer, and nothing when there is none."""
+    def try_to_ask(self, path: str) -> Json:
+        """Return the answer; an empty one if there is none."""
         try:
-            return self.ask(path)
-        except (OSError, ValueError):
+            found = self.ask(path)
+        except (OSError, ValueError, http.client.HTTPException):
             return {}
+        return found if isinstance(found, dict) else {}
+
+
+def members(api: Api) -> list[Json]:
+    """Return the members of the cluster; none if Patroni does not answer."""
+    return list(api.try_to_ask("/cluster").get("members", []))
 
 
 def is_up(api: Api) -> bool:
     """Tell whether PostgreSQL runs on the host of the API, in a cluster that has a leader."""
-    members = api.try_to_ask("/cluster").get("members", [])
-    led = any(leads(each) for each in members)
-    return led and is_running(api)
+    return any(map(leads, members(api))) and is_running(api)
 
 
-def leads(member: Mapping[str, Any]) -> bool:
-    """Tell whether a member is a leader that runs; at a standby site, one that streams from the other site."""
+def leads(member: Json) -> bool:
+    """Tell whether a member is a running leader; at a standby site, one that streams from the other site."""
     return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 
@@ -63,20 +67,13 @@ def is_running(api: Api) -> bool:
     return api.try_to_ask("/patroni").get("state") in ("running", "streaming")
 
 
-def leader_of(members: Iterable[Mapping[str, Any]]) -> str | None:
+def leader_of(among: Iterable[Json]) -> str | None:
     """Return the name of the leader among members."""
-    return next((each["name"] for each in members if each["role"] == "leader"), None)
+    return next((each["name"] for each in among if each["role"] == "leader"), None)
 
 
-def wait_until(what: str, condition: Callable[[], bool], limit_s: float) -> None:
-    """Wait for a condition. Raises LateError."""
-    until = time.monotonic() + limit_s
-    while not condition():
-        if time.monotonic() > until:
-            raise LateError(f"waited {limit_s:.0f} s in vain until {what}")
-        time.sleep(0.25)
-
-
-def reasons(log: str) -> str:
-    """Return why PostgreSQL gave up, in its own words; "" when its log has none."""
-    return "; ".join(dict.fromkeys(_REASON.findall(log)))
+def explained(error: Exception) -> str:
+    """Return the message for an error; for a refusal of the API, with the body of its answer."""
+    if isinstance(error, urllib.error.HTTPError):
+        return f"{error.url}: {error.code} {error.read().decode(errors='replace').strip()}"
+    return f"{type(error).__name__}: {error}" if isinstance(error, OSError | ValueError | KeyError) else str(error)

@@ -1,105 +1,96 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Which moment a restore goes back to: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
+"""Finds the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
-Prints notes as JSON: first that of a restore that was begun with the same words, then that of a new one. A note has
-what the archive's program is told (`to`), the moment (`at`) and what happened then.
+Prints a JSON list of `RestoreNote`: first a restore that was begun with the same argument, then a new one.
 """
 
 import json
-import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 from holdfast.host.dcs import DcsError
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER
 
-from .dcs import RESTORES, dcs_of
+from .dcs import dcs_of
 from .dropped_tables import last_drop
-from .facts import AS_POSTGRES, Facts, read_facts
-
-Note = dict[str, Any]
+from .facts import Facts, read_facts
+from .restore_note import RestoreNote
+from .sessions import SUPERUSER, environment_of, psql
 
 
 def main(path: str, wanted: str) -> None:
-    """Print the notes."""
+    """Print the notes. Raises Failed, DcsError."""
     facts = read_facts(path)
     if not facts.archive:
-        sys.exit("this database has no archive: add backup: {} under layers, and apply")
+        raise Failed("this database has no backups: add backup: {} under layers, and apply")
     dcs = dcs_of(facts)
-    pending, past = dcs.note(), json.loads(dcs.texts(RESTORES).get(RESTORES, "[]"))
-    print(json.dumps(choices(facts, wanted, pending, past)))
+    print(json.dumps([each.as_data() for each in choices(facts, wanted, dcs.pending_restore(), dcs.past_restores())]))
 
 
-def choices(facts: Facts, wanted: str, pending: Note, past: list[Note]) -> list[Note]:
-    """Return what can be gone back to, given the restore that has not ended and those that have."""
-    if pending and not pending["leads"] and wanted == "undo":
-        return [pending | {"given_up": True}]
-    if pending and not pending["leads"]:
-        # What is there now is half restored: who led before, and how far, is known from the first time only.
-        kept = {key: pending[key] for key in ("host", "former", "before")}
-        return [pending] if pending["wanted"] == wanted else [note(facts, wanted, past) | kept]
-    begun = [each for each in past[-1:] if each["wanted"] == wanted]
-    return begun + new(facts, wanted, past, optional=bool(begun))
-
-
-def new(facts: Facts, wanted: str, past: list[Note], *, optional: bool) -> list[Note]:
-    """Return the note of a new restore; what was begun can go on without one."""
+def choices(facts: Facts, wanted: str, pending: RestoreNote | None, past: Sequence[RestoreNote]) -> list[RestoreNote]:
+    """Return the restores that the operator may mean, given the unfinished one and the past ones. Raises Failed."""
+    if pending and not pending.leads:
+        if wanted == "undo":
+            return [replace(pending, given_up=True)]
+        if wanted == pending.wanted:
+            return [pending]
+        # The cluster is half restored: only the first attempt knew the former leader and its timeline.
+        new = new_note(facts, wanted, past)
+        return [replace(new, host=pending.host, former=pending.former, before=pending.before)]
+    begun = [each for each in past[-1:] if each.wanted == wanted]
     try:
-        return [note(facts, wanted, past)]
-    except SystemExit:
-        if optional:
-            return []
-        raise
+        return [*begun, new_note(facts, wanted, past)]
+    except Failed:
+        if not begun:
+            raise
+        return begun
 
 
-def note(facts: Facts, wanted: str, past: list[Note]) -> Note:
-    """Return the note of a restore; ends the program when there is no such moment."""
-    found: Note = {"wanted": wanted, "leads": "", "timeline": 0, "what": "", "at": "", "since": now()}
+def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote]) -> RestoreNote:
+    """Return the note of a new restore. Raises Failed if there is no such recovery target."""
+    note = RestoreNote(wanted, since=datetime.now(UTC).isoformat())
     if wanted == "latest":
-        return found | {"to": ["latest"]}
+        return replace(note, to=("latest",))
     if wanted == "before-drop":
-        # The rows that had the names must be in the files.
-        sql(facts, "postgres", "CHECKPOINT")
-        drop = last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", lambda *of: names(facts, *of))
+        # The dead catalogue rows with the names must be in the files.
+        try_sql(facts, "postgres", "CHECKPOINT")
+        drop = last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(table_names, facts))
         if drop is None:
-            sys.exit("the log that is still here has no dropped table or database: give the moment with --to")
-        return found | {"to": ["lsn", drop.before], "at": f"{drop.at}+00:00", "what": drop.what}
-    if wanted == "undo":
-        if not past:
-            sys.exit("nothing was restored here yet, so there is nothing to undo")
-        wanted = past[-1]["until"]
-    at = datetime.fromisoformat(wanted).astimezone(UTC)
-    # What was left behind by a restore is on a timeline of its own.
-    left = next((each["before"] for each in past if datetime.fromisoformat(each["until"]) >= at), 0)
-    return found | {"to": ["time", f"{at:%Y-%m-%d %H:%M:%S.%f}+00"], "at": at.isoformat(), "timeline": left}
+            raise Failed("no dropped table or database was found in the WAL on the server: give the time with --to")
+        return replace(note, to=("lsn", drop.before), at=f"{drop.at}+00:00", what=drop.what)
+    abandoned = [(datetime.fromisoformat(each.until), each.before or 0) for each in past if each.until]
+    if wanted == "undo" and not abandoned:
+        raise Failed("nothing was restored here yet, so there is nothing to undo")
+    at = (abandoned[-1][0] if wanted == "undo" else datetime.fromisoformat(wanted)).astimezone(UTC)
+    # A time before a restore lies on the timeline that the restore has abandoned.
+    timeline = next((timeline for until, timeline in abandoned if until >= at), 0)
+    return replace(note, to=("time", f"{at:%Y-%m-%d %H:%M:%S.%f}+00"), at=at.isoformat(), timeline=timeline)
 
 
-def now() -> str:
-    """Return the present."""
-    return datetime.now(UTC).isoformat()
+def table_names(facts: Facts, database: str, relations: Iterable[str]) -> list[str]:
+    """Return the names of those relations that are tables; none if the server is down. All are given as OIDs."""
+    name = try_sql(facts, "postgres", f"SELECT datname FROM pg_database WHERE oid = {database}")  # noqa: S608
+    among = f"oid IN ({', '.join(relations)})"
+    query = f"SELECT relname FROM pg_class WHERE relkind = 'r' AND relname !~ '^pg_' AND {among}"  # noqa: S608
+    return try_sql(facts, name or "postgres", query).splitlines()
 
 
-def names(facts: Facts, database: str, tables: Iterable[str]) -> list[str]:
-    """Return the names of those that are tables, and no indexes, as the server knows them; none when it is down."""
-    # What the log names by is numbers.
-    base = sql(facts, "postgres", f"SELECT datname FROM pg_database WHERE oid = {database}")  # noqa: S608
-    among = f"oid IN ({', '.join(tables)})"
-    question = f"SELECT relname FROM pg_class WHERE relkind = 'r' AND relname !~ '^pg_' AND {among}"  # noqa: S608
-    return sql(facts, base, question).splitlines()
-
-
-def sql(facts: Facts, database: str, text: str) -> str:
-    """Return what a statement of the superuser's prints; nothing when it fails."""
-    where = ("-p", str(facts.port), "-d", database or "postgres")
-    # Whoever owns the database may have an operator that would be taken in the place of PostgreSQL's own.
-    argv = [*AS_POSTGRES, f"{facts.programs}/psql", "-XqAt", *where, "-c", "SET search_path = ''", "-c", text]
-    return subprocess.run(argv, capture_output=True, text=True, cwd="/").stdout.strip()
+def try_sql(facts: Facts, database: str, text: str) -> str:
+    """Return what a statement of the superuser prints; "" if it fails."""
+    with suppress(Failed):
+        # A checkpoint may be long; the operator's side has a timeout.
+        return psql(facts.programs, ("-p", str(facts.port), "-d", database), text, FOREVER, environment_of(SUPERUSER))
+    return ""
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except DcsError as error:
+    except (Failed, DcsError) as error:
         sys.exit(str(error))

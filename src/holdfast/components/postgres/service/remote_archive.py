@@ -1,17 +1,21 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The second way to follow: log that the other site's leader no longer has comes from its archive.
+"""WAL that the other site's leader can no longer stream is fetched from its archive.
 
-The leader hands it over in a session of `rewinder`, who may read all of its files anyway. So no host of one site
-needs a key to the backups of the other one, with which it could delete them.
+The leader serves it through an SQL session of `rewinder`, a role that may read all its files anyway. So no host needs
+a key to the other site's backups, with which it could delete them.
 """
 
 import base64
 from pathlib import Path
 
-from .dynamic_config import read
-from .facts import Facts
-from .sessions import Failed, run, sql
+from holdfast.host.errors import Failed
 
+from .facts import Facts
+from .roles import read_roles
+from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
+
+# For one segment: from a distant repository, behind the requests of other members, and over a slow link.
+FETCH_TIMEOUT_S = 900.0
 # Relative to the data directory. One caller at a time uses it.
 FETCHED = "pg_wal/for_other_site"
 OFFER = """
@@ -36,24 +40,23 @@ END
 
 
 def offer(facts: Facts, fetch: str) -> None:
-    """Have this leader hand over what a command line fetches from its archive. Raises Failed."""
+    """Create the function by which this leader serves segments; ``fetch``: its restore_command. Raises Failed."""
     body = BODY.format(fetch=fetch.replace("%p", FETCHED), path=FETCHED)
-    sql(Path(facts.data), "postgres", OFFER, body=body)
+    member_sql(facts, OFFER, COMMAND_TIMEOUT_S, body=body)
 
 
 def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
-    """Return how a role reaches a member of the other site: the connection string, and the variables."""
-    password = next(each["password"] for each in read([facts.roles])["roles"] if each["name"] == role)
+    """Return the connection string and the environment by which a role reaches a member of the other site."""
+    password = next(each.password for each in read_roles(facts.roles) if each.name == role)
     server = f"host={address} port={facts.port} dbname=postgres user={role} connect_timeout=10"
     tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
     return f"{server} {tls}", {"PGPASSWORD": password}
 
 
 def fetch(facts: Facts, address: str, name: str, path: Path) -> None:
-    """Write a segment from the archive of the leader at an address to a path. Raises Failed when it has none."""
-    session, environment = login(facts, address, "rewinder")
-    words = ("-XqAt", "-vON_ERROR_STOP=1", f"-vname={name}", "-d", session)
-    question = "SELECT public.holdfast_segment(:'name');"
-    if not (text := run(Path(facts.data), "psql", *words, stdin=question, environment=environment)):
-        raise Failed(f"the archive of the other site does not give {name} now")
+    """Write a segment from the archive of the leader at an address to a path. Raises Failed if it has none."""
+    session, env = login(facts, address, "rewinder")
+    query = "SELECT public.holdfast_segment(:'name');"
+    if not (text := psql(facts.programs, ("-d", session), query, FETCH_TIMEOUT_S, env, name=name)):
+        raise Failed(f"the other site could not fetch {name} from its archive")
     path.write_bytes(base64.b64decode(text))

@@ -1,72 +1,79 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""The whole cluster goes back to an earlier moment: postgres-tool restore FACTS VERB NOTE
+"""Point-in-time recovery of the whole cluster: postgres-tool restore FACTS VERB NOTE
 
-hold NOTE     this member stops, and none starts before somebody has the restored data
-restore NOTE  this member gets them, and leads with them; the others follow it
-undo NOTE     a restore that has not ended is given up: who led before leads again, with all that was there
+hold NOTE     stops this member; none starts again before one has the restored data
+restore NOTE  restores the data on this member, which then leads; the others follow it
+undo NOTE     cancels an unfinished restore: the former leader leads again, with all its data
 
-NOTE is JSON. It stands in the dcs until the restore has ended, where every member reads it before it starts. So it
-does not matter who is cut off, loses power or comes back in the middle of it.
+NOTE is a `RestoreNote` as JSON. It stays in the dcs until the restore has ended, and every member reads it before it
+starts. So any host may be cut off, lose power or come back in the middle.
 """
 
 import json
 import shutil
 import signal
-import subprocess
 import sys
+from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from types import FrameType
-from typing import Any
 
-from holdfast.host import files
+from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from . import roles
-from .dcs import LEADER, RESTORE, RESTORES, Dcs, Note, dcs_of
-from .facts import AS_POSTGRES, Facts, read_facts
-from .patroni_api import Api, LateError, wait_until
-from .recovery import Failed, Recovery, as_postgres
+from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs, dcs_of
+from .facts import Facts, read_facts
+from .maintenance import leave_strict_mode
+from .patroni_api import Api, Json, members
+from .recovery import Recovery
+from .restore_note import RestoreNote
+from .sessions import run
 
-# Where the server is reached while it is restored, and by nobody else.
-APART = Path("/run/postgres-restore")
-# Of the old data: who led, how far it was, on whom commits waited. `initialize`, `config` and `history` stay true.
+# The server's socket and log during a restore, where nobody else reaches it.
+PRIVATE = Path("/run/postgres-restore")
+# Patroni's keys that describe the old data. `initialize`, `config` and `history` stay true.
 OUTDATED = ("leader", "status", "sync", "failover", "failsafe")
-# For so long commits wait for a replica that has the restored data, too. One that is copied anew may take hours.
-REPLICA_S = 60.0
-# Less than the operator's side waits for it (`HOLD_S`).
-STOP_S = 600.0
-# How long the lease of a leader lasts that could not be stopped; then, until the restored member leads, and until
-# the former one does when a restore is given up.
-LEASE_S, LED_S, BACK_S = 30.0, 120.0, 90.0
+# This long commits wait for a replica that has the restored data too. One that is rebuilt may take hours.
+REPLICA_TIMEOUT_S = 60.0
+# Less than the operator's side waits for it (`HOLD_TIMEOUT_S` in `operations.py`).
+STOP_TIMEOUT_S = 600.0
+# For the lease of a leader that could not be stopped to run out.
+LEASE_TIMEOUT_S = 30.0
+# For the restored member to lead; and for the former leader, when a restore is rolled back.
+LEADER_TIMEOUT_S, ROLLBACK_TIMEOUT_S = 120.0, 90.0
 STRICT = "synchronous_mode_strict"
 
 
 def main(path: str, verb: str, text: str) -> None:
-    """Do what the words ask for."""
-    signal.signal(signal.SIGTERM, give_up)
+    """Run a verb."""
+    signal.signal(signal.SIGTERM, on_sigterm)
     facts = read_facts(path)
-    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, dcs_of(facts), json.loads(text))
+    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, dcs_of(facts), records.parse(RestoreNote, text))
 
 
-def give_up(_signal: int, _frame: FrameType | None) -> None:
-    """End like after any other failure. Raises Failed."""
-    raise Failed("ended by somebody")
+def on_sigterm(_signal: int, _frame: FrameType | None) -> None:
+    """End as after any other failure. Raises Failed."""
+    raise Failed("the restore was terminated")
 
 
 # Hold
 
 
-def hold(facts: Facts, dcs: Dcs, note: Note) -> None:
-    """Stop this member. From then on only the note in the dcs lets it start."""
+def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+    """Stop this member. From then on the note in the dcs decides when it may start."""
     if is_accepted(dcs, note):
         return
-    if any(dcs.note().get(key) != note[key] for key in ("to", "former", "before")):
-        dcs.change({RESTORE: json.dumps(note)})
+    pending = dcs.pending_restore()
+    if not pending or (pending.to, pending.former, pending.before) != (note.to, note.former, note.before):
+        dcs.change({RESTORE: note.as_text()})
     held = Path(facts.held)
     held.unlink(missing_ok=True)
-    subprocess.run(["systemctl", "restart", "--no-block", facts.unit], check=True, timeout=60)
-    wait_until("this member has stopped, and waits", held.exists, STOP_S)
+    commands.systemctl("restart", "--no-block", facts.unit).checked()
+    wait_until("this member to stop", held.exists, STOP_TIMEOUT_S)
     # Patroni leaves it running while failover is paused.
     stop_server(facts)
     try:
@@ -79,150 +86,133 @@ def hold(facts: Facts, dcs: Dcs, note: Note) -> None:
 
 def recovery(facts: Facts) -> Recovery:
     """Return the means to run this member's server where nobody else reaches it."""
-    APART.mkdir(exist_ok=True)
-    shutil.chown(APART, "postgres", "postgres")
-    return Recovery(facts.programs, Path(facts.data), APART, facts.archive)
+    PRIVATE.mkdir(exist_ok=True)
+    shutil.chown(PRIVATE, "postgres", "postgres")
+    return Recovery(facts.programs, Path(facts.data), PRIVATE, facts.archive)
 
 
 def stop_server(facts: Facts) -> None:
-    """Stop PostgreSQL if it runs, and wait until its log is in the archive."""
-    tool = f"{facts.programs}/pg_ctl"
-    status = [*AS_POSTGRES, tool, "status", "-D", facts.data]
-    if subprocess.run(status, capture_output=True, cwd="/").returncode == 0:
-        as_postgres(tool, "stop", "-s", "-m", "fast", "-t", f"{STOP_S:.0f}", "-D", facts.data)
-    # It was killed, or the host was. Who finds this file takes it for a server that runs.
+    """Stop PostgreSQL if it runs, and wait until its WAL is archived. Raises Failed."""
+    pg_ctl = (f"{facts.programs}/pg_ctl", "-D", facts.data)
+    # No timeouts of ours: `stop` has its own, and a `status` that was cut short would pass for "not running".
+    if run(*pg_ctl, "status", timeout_s=FOREVER).ok:
+        run(*pg_ctl, "stop", "-s", "-m", "fast", "-t", f"{STOP_TIMEOUT_S:.0f}", timeout_s=FOREVER).checked()
+    # It is left if the server or its host was killed. Whoever finds it takes the server for a running one.
     Path(facts.data, "postmaster.pid").unlink(missing_ok=True)
 
 
 # Restore
 
 
-def restore(facts: Facts, dcs: Dcs, note: Note) -> None:
-    """Get the data of the moment and lead with them, unless this restore has come so far already."""
+def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+    """Restore the data here, unless this restore has come that far already, and lead with it. Raises Failed."""
     if not is_accepted(dcs, note):
-        dcs.change({RESTORE: json.dumps(note)})
-        refuse_leader(dcs)
+        dcs.change({RESTORE: note.as_text()})
+        refuse_running_leader(dcs)
         try:
-            get_data(facts, note)
-        except (Failed, LateError, OSError, subprocess.SubprocessError) as error:
-            sys.exit(f"{error}; {given_back(facts, dcs, note)}")
+            recover(facts, note)
+        except (Failed, OSError) as error:
+            raise Failed(f"{error}; {roll_back(facts, dcs, note)}") from error
         accept(facts, dcs, note)
-    wait_until("somebody leads with the restored data", lambda: bool(dcs.leader()), LED_S)
-    print("the restored database is led; the others follow", flush=True)
-    if dcs.leader() == facts.name:
+    leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
+    print(f"{leader} leads with the restored data; the others follow", flush=True)
+    if leader == facts.name:
         set_passwords(facts)
     wait_for_replica(facts)
     dcs.change({}, delete=[RESTORE])
 
 
-def refuse_leader(dcs: Dcs) -> None:
-    """Whoever still leads could not be stopped, and goes on: its lease runs out when it does not."""
-    try:
-        wait_until("nobody leads", lambda: not dcs.texts(LEADER), LEASE_S)
-    except LateError:
+def refuse_running_leader(dcs: Dcs) -> None:
+    """Cancel the restore if a leader could not be stopped and still renews its lease. Raises Failed."""
+    holds_within(lambda: not dcs.texts(LEADER), LEASE_TIMEOUT_S)
+    if leader := dcs.texts(LEADER).get(LEADER):
         dcs.change({}, delete=[RESTORE])
-        sys.exit(f"{dcs.texts(LEADER)[LEADER]} still leads, and was not stopped: the data are as they were")
+        raise Failed(f"{leader} could not be stopped and still leads: the data is unchanged")
 
 
-def is_accepted(dcs: Dcs, note: Note) -> bool:
-    """Tell whether this very restore has given the cluster its data: what was written since must not be lost."""
-    past = json.loads(dcs.texts(RESTORES).get(RESTORES, "[]"))
-    return any((each["to"], each["before"]) == (note["to"], note["before"]) for each in past)
+def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
+    """Tell whether the cluster has accepted the data of this very restore: later writes must not be lost."""
+    return any((each.to, each.before) == (note.to, note.before) for each in dcs.past_restores())
 
 
-def get_data(facts: Facts, note: Note) -> None:
-    """Have the archive put the data here, replay the log up to the moment, and look at what came of it."""
+def recover(facts: Facts, note: RestoreNote) -> None:
+    """Bring this member's data to the recovery target. Raises Failed, OSError."""
     stop_server(facts)
-    print("the data come from the archive", flush=True)
-    timeline = ("--timeline", str(note["timeline"])) if note["timeline"] else ()
-    print(recovery(facts).run(*note["to"], *timeline))
+    print("restoring the backup and replaying WAL", flush=True)
+    timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
+    print(recovery(facts).run(*note.to, *timeline))
 
 
 # Afterwards
 
 
-def accept(facts: Facts, dcs: Dcs, note: Note) -> None:
-    """From here on the restored data are the cluster's: this member leads, and the others follow when it does."""
-    texts = dcs.texts("config", RESTORES)
-    config = json.loads(texts["config"])
+def accept(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+    """Make the restored data the cluster's: this member leads, and the others follow once it does."""
+    config = json.loads(dcs.texts(CONFIG)[CONFIG])
     if config.get("synchronous_mode"):
-        # Commits wait until a replica has the restored data as well.
-        # By the server's user, as every file in its folders: for root a name there may be a link.
-        argv, before = [*AS_POSTGRES, "tee", str(Path(facts.strict))], json.dumps({STRICT: config.get(STRICT)})
-        subprocess.run(argv, input=before, text=True, capture_output=True, check=True, cwd="/")
+        # Commits wait until a replica has the restored data too. The file is written as the owner of its folder, who
+        # could put a link there.
+        run("tee", facts.strict, feed=json.dumps({STRICT: config.get(STRICT)})).checked()
         config[STRICT] = True
-    # The dcs must not know of data, or of a mark, that a power cut can take back.
+    # The dcs must not know of data, or of a marker, that a power cut can take back.
     files.flush(Path(facts.data), Path(facts.strict).parent)
-    dcs.change(accepted(facts.name, note, config, json.loads(texts.get(RESTORES, "[]"))), delete=OUTDATED)
+    dcs.change(accepted(facts.name, note, config, dcs.past_restores()), delete=OUTDATED)
 
 
-def accepted(name: str, note: Note, config: dict[str, Any], past: list[Note]) -> dict[str, str]:
-    """Return the keys by which the cluster knows that a member has its data now."""
-    done = {**note, "until": datetime.now(UTC).isoformat()}
+def accepted(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
+    """Return the keys that tell the cluster which member has its data now."""
+    done = replace(note, until=datetime.now(UTC).isoformat())
     return {
-        "config": json.dumps(config),
-        RESTORES: json.dumps([*past, done]),
-        RESTORE: json.dumps({**note, "leads": name}),
+        CONFIG: json.dumps(config),
+        RESTORES: json.dumps([each.as_data() for each in (*past, done)]),
+        RESTORE: replace(note, leads=name).as_text(),
     }
 
 
 def set_passwords(facts: Facts) -> None:
-    """Give the roles today's passwords: data from before a rotation let no replica or application in.
-
-    Raises Failed.
-    """
+    """Set today's passwords: data from before a rotation lets no replica or application in. Raises Failed."""
     try:
-        roles.apply(facts, json.loads(Path(facts.roles).read_text())["roles"], alone=True)
-    except RuntimeError as error:
+        roles.apply(facts, roles.read_roles(facts.roles), alone=True)
+    except Failed as error:
         raise Failed(f"the passwords could not be set: {error}") from error
 
 
 def wait_for_replica(facts: Facts) -> None:
-    """Commits wait for a replica, and no longer than `REPLICA_S`; then the configuration is as it was."""
-    api, mark = Api(facts.url, facts.tls), Path(facts.strict)
-    try:
-        wait_until("a replica follows", lambda: is_followed(api), REPLICA_S)
-    except LateError as error:
-        print(f"{error}: commits wait for none any more")
-    if mark.exists():
-        api.ask("/config", "PATCH", json.loads(as_postgres("cat", str(mark))))
-        files.remove(mark)
+    """Wait for a replica to stream, for `REPLICA_TIMEOUT_S` at most; then leave strict mode."""
+    api = Api(facts.url, facts.tls)
+    if not holds_within(lambda: any(each["state"] == "streaming" for each in members(api)), REPLICA_TIMEOUT_S):
+        print(f"no replica streams after {REPLICA_TIMEOUT_S:g} s: the restore no longer waits for one")
+    if Path(facts.strict).exists():
+        leave_strict_mode(facts, api)
 
 
-def is_followed(api: Api) -> bool:
-    """Tell whether a replica streams from this member."""
-    return any(each["state"] == "streaming" for each in api.try_to_ask("/cluster").get("members", []))
+# Rolling back
 
 
-# Back
+def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+    """Cancel a restore that has not ended."""
+    if dcs.pending_restore():
+        print(roll_back(facts, dcs, note))
 
 
-def undo(facts: Facts, dcs: Dcs, note: Note) -> None:
-    """Give a restore up that has not ended."""
-    if dcs.note():
-        print(given_back(facts, dcs, note))
-
-
-def given_back(facts: Facts, dcs: Dcs, note: Note) -> str:
-    """Let who led before lead again, with all that was there; return what came of it, in words."""
-    if note["former"] in ("", note["host"]):
-        return "nobody else has the former data: restore another moment, or the latest"
-    if facts.name == note["host"]:
-        # Half restored: it will be copied from the leader.
+def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
+    """Let the former leader lead again, with all its data; return the outcome as a sentence."""
+    if not note.former or note.former == note.host:
+        return "no other member has the former data: restore to another time, or to the latest state"
+    if facts.name == note.host:
+        # It is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
         files.flush(Path(facts.data), Path(facts.data).parent)
-    dcs.change({RESTORE: json.dumps({**note, "leads": note["former"]})})
-    try:
-        wait_until("it leads", lambda: dcs.texts(LEADER).get(LEADER) == note["former"], BACK_S)
-    except LateError as error:
-        return f"{note['former']} shall lead again with the former data; {error}"
+    dcs.change({RESTORE: replace(note, leads=note.former).as_text()})
+    if not holds_within(lambda: dcs.texts(LEADER).get(LEADER) == note.former, ROLLBACK_TIMEOUT_S):
+        return f"{note.former} has the former data and must start first, but does not lead yet"
     dcs.change({}, delete=[RESTORE])
-    return f"the cluster is as it was before, led by {note['former']}"
+    return f"the cluster is as it was before, led by {note.former}"
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (Failed, LateError, DcsError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"{error}")
+    except (Failed, DcsError, OSError) as error:
+        sys.exit(str(error))

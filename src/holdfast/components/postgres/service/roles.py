@@ -10,42 +10,60 @@ A role has one password. While that is replaced, applications log in as a stand-
 import base64
 import hashlib
 import hmac
-import json
-import os
 import secrets
-import subprocess
 import sys
-import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
-from .facts import AS_POSTGRES, Facts, read_facts
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.waiting import polls
+
+from .facts import Facts, read_facts
+from .sessions import member_sql
 
 ITERATIONS = 4096
-PATIENCE_S = 60.0
-# Whether this is a replica, the verifier of every role, the owner of every database, and those that anybody may open.
-LOOK = """SELECT json_build_object(
+SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
+CATALOGUE = """SELECT json_build_object(
     'replica', pg_is_in_recovery(),
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
-    'open', (SELECT json_agg(datname) FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
+    'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
 # How the name of a stand-in ends.
 STAND_IN = "-rotation"
-# A role as it is wanted: name, password, attributes; the database that it has, or the role that it acts as.
-Role = Mapping[str, str]
-Found = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Role:
+    """A role as it is wanted. ``database``: the one that it owns. ``acts_as``: the role that it stands in for."""
+
+    name: str
+    password: str = field(repr=False)
+    attributes: str
+    database: str = ""
+    acts_as: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Catalogue:
+    """What a server has: the verifier of each role, the owner of each database, and the databases ``open`` to all."""
+
+    replica: bool
+    roles: Mapping[str, str]
+    owners: Mapping[str, str]
+    open: Sequence[str]
+
+
+def read_roles(path: str) -> list[Role]:
+    """Return the roles in a file. Raises OSError, Malformed."""
+    return records.read(dict[str, list[Role]], Path(path))["roles"]
 
 
 def sql(facts: Facts, text: str, options: str = "") -> str:
-    """Return what statements print. Raises RuntimeError."""
-    argv = [*AS_POSTGRES, f"{facts.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", facts.conninfo, "-f", "-"]
-    environment = {"PATH": os.environ.get("PATH", "/usr/bin"), "PGOPTIONS": f"-c statement_timeout=20s {options}"}
-    # From a directory that the user postgres may enter.
-    done = subprocess.run(argv, input=text, capture_output=True, text=True, timeout=30, env=environment, cwd="/")
-    if done.returncode:
-        raise RuntimeError(done.stderr.strip())
-    return done.stdout.strip()
+    """Return what statements print. Raises Failed."""
+    return member_sql(facts, text, SQL_TIMEOUT_S, f"-c statement_timeout=20s {options}")
 
 
 def verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
@@ -67,45 +85,40 @@ def matches(password: str, known: str) -> bool:
 
 
 def literal(text: str) -> str:
-    """Return a text as SQL has it."""
+    """Return a text as an SQL literal."""
     return "'" + text.replace("'", "''") + "'"
 
 
 def name(text: str) -> str:
-    """Return a name as SQL has it."""
+    """Return a name as an SQL identifier."""
     return '"' + text.replace('"', '""') + '"'
 
 
-def look(facts: Facts) -> Found:
-    """Return what is there (`LOOK`). Raises RuntimeError."""
-    found: Found = json.loads(sql(facts, LOOK))
-    return found
+def read_catalogue(facts: Facts) -> Catalogue:
+    """Return what this member has. Raises Failed."""
+    return records.parse(Catalogue, sql(facts, CATALOGUE))
 
 
-def has_password(role: Role, found: Found) -> bool:
-    """Tell whether a role is there, with its password."""
-    return matches(role["password"], found["roles"].get(role["name"], ""))
+def has_password(role: Role, found: Catalogue) -> bool:
+    """Tell whether a role exists, with its password."""
+    return matches(role.password, found.roles.get(role.name, ""))
 
 
-def has_database(role: Role, found: Found) -> bool:
-    """Tell whether a role owns its database, and nobody else may open it."""
-    name = role.get("database")
-    return name is None or (found["owners"].get(name) == role["name"] and name not in found["open"])
+def has_database(role: Role, found: Catalogue) -> bool:
+    """Tell whether a role owns its database, and nobody else may connect to it."""
+    return not role.database or (found.owners.get(role.database) == role.name and role.database not in found.open)
 
 
-def retired(roles: Sequence[Role], found: Found) -> list[str]:
-    """Return the roles whose stand-in is there and no longer wanted."""
-    wanted = {each["name"] for each in roles}
-    return sorted(each for each in wanted if each + STAND_IN in found["roles"].keys() - wanted)
+def retired(roles: Sequence[Role], found: Catalogue) -> list[str]:
+    """Return the roles whose stand-in exists and is no longer wanted."""
+    wanted = {each.name for each in roles}
+    return sorted(each for each in wanted if each + STAND_IN in found.roles.keys() - wanted)
 
 
-def is_right(roles: Sequence[Role], found: Found) -> bool:
+def is_right(roles: Sequence[Role], found: Catalogue) -> bool:
     """Tell whether nothing is left to do here."""
-    if found["replica"]:
-        return True
-    return all(has_password(each, found) and has_database(each, found) for each in roles) and not retired(
-        roles, found
-    )
+    complete = all(has_password(each, found) and has_database(each, found) for each in roles)
+    return found.replica or (complete and not retired(roles, found))
 
 
 def acting_as(stand_in: str, owner: str) -> str:
@@ -130,39 +143,35 @@ def removal(owner: str) -> str:
         DROP ROLE {name(role)};"""  # noqa: S608
 
 
-def statements(role: Role, found: Found) -> list[str]:
+def statements(role: Role, found: Catalogue) -> list[str]:
     """Return what makes a role and its database right."""
     made = []
     if not has_password(role, found):
-        password = literal(verifier(role["password"], secrets.token_bytes(16)))
-        verb = "ALTER" if role["name"] in found["roles"] else "CREATE"
-        text = f"{verb} ROLE {name(role['name'])} {role['attributes']} PASSWORD {password};"
-        if verb == "CREATE" and "acts_as" in role:
-            text = f"BEGIN; {text} {acting_as(role['name'], role['acts_as'])} COMMIT;"
+        password = literal(verifier(role.password, secrets.token_bytes(16)))
+        verb = "ALTER" if role.name in found.roles else "CREATE"
+        text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
+        if verb == "CREATE" and role.acts_as:
+            text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
         made.append(text)
     if not has_database(role, found):
-        database = name(role["database"])
-        verb, how = ("ALTER", "OWNER TO") if role["database"] in found["owners"] else ("CREATE", "OWNER")
-        owned = f"{verb} DATABASE {database} {how} {name(role['name'])};"
+        database = name(role.database)
+        verb, how = ("ALTER", "OWNER TO") if role.database in found.owners else ("CREATE", "OWNER")
+        owned = f"{verb} DATABASE {database} {how} {name(role.name)};"
         made.append(f"{owned} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
     return made
 
 
-def look_patiently(facts: Facts) -> Found:
-    """Return what is there as soon as the server answers. Raises RuntimeError."""
-    until = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            return look(facts)
-        except RuntimeError:
-            if time.monotonic() > until:
-                raise
-            time.sleep(0.5)
+def wait_for_catalogue(facts: Facts) -> Catalogue:
+    """Return what this member has, as soon as its server answers. Raises Failed with the last error."""
+    for _ in polls(SERVER_START_TIMEOUT_S, 0.5):
+        with suppress(Failed):
+            return read_catalogue(facts)
+    return read_catalogue(facts)
 
 
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
-    """Make what is missing. ``alone``: commits wait for no replica. Raises RuntimeError."""
-    found = look_patiently(facts)
+    """Create what is missing. ``alone``: commits do not wait for a replica. Raises Failed."""
+    found = wait_for_catalogue(facts)
     if not is_right(roles, found):
         made = [text for role in roles for text in statements(role, found)]
         for text in (*made, *map(removal, retired(roles, found))):
@@ -170,18 +179,18 @@ def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
 
 
 def main(path: str, verb: str, file: str) -> None:
-    """Do what the words ask for; the exit code of `check` is the answer."""
-    facts, roles = read_facts(path), json.loads(Path(file).read_text())["roles"]
+    """Run a verb; the exit code of `check` is its answer."""
+    facts, roles = read_facts(path), read_roles(file)
     if verb == "apply":
         apply(facts, roles)
     else:
-        sys.exit(0 if is_right(roles, look(facts)) else 1)
+        sys.exit(0 if is_right(roles, read_catalogue(facts)) else 1)
 
 
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except (RuntimeError, OSError, subprocess.TimeoutExpired) as error:
+    except (Failed, OSError) as error:
         print(error, file=sys.stderr)
-        # 124, as timeout(1): a check that ends so has not said no.
-        sys.exit(124 if isinstance(error, subprocess.TimeoutExpired) or "statement timeout" in str(error) else 1)
+        # A check that timed out has not said no.
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) or "statement timeout" in str(error) else 1)

@@ -1,68 +1,99 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Sessions with a database on its own host: as the superuser, or as somebody whose database it is.
+"""How PostgreSQL's own programs are run, psql above all: as its system user, on its own host.
 
-Whoever owns a database decides what its tables, views, defaults and checks run. So nothing of it ever runs as the
-superuser: who asks a question of the user's, or loads data, has logged in as the owner, and can be nobody else. What
-the superuser asks calls nothing but PostgreSQL's own functions and operators.
+The owner of a database decides what its tables, views, defaults and checks run. So none of that ever runs as the
+superuser: a user's query and a load of data log in as the owner, and cannot become anybody else. The superuser calls
+only PostgreSQL's own functions and operators.
 """
 
 import os
-import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 
+from holdfast.host import commands
+from holdfast.host.waiting import FOREVER
+
+from .facts import AS_POSTGRES, Facts
+
 SUPERUSER = "postgres"
-# Somebody else's function of the same name would be taken first where its arguments fit better.
-OWN_FUNCTIONS = {"PGOPTIONS": "-c search_path="}
+PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
+# Otherwise a user's function of the same name wins where its arguments fit better.
+NO_SEARCH_PATH = "-c search_path="
+# For a command whose work does not grow with the data, on a busy host.
+COMMAND_TIMEOUT_S = 120.0
 
 
-class Failed(Exception):
-    """It cannot be done; the message says why."""
+def as_postgres(*argv: str | Path) -> tuple[str | Path, ...]:
+    """Return a command line that runs as the server's system user. The caller is root, or that user already."""
+    return (*AS_POSTGRES, *argv) if os.geteuid() == 0 else argv
 
 
-def program(data: Path, name: str) -> str:
-    """Return one of the engine's programs, of the version that the data are of."""
-    return f"/usr/lib/postgresql/{(data / 'PG_VERSION').read_text().strip()}/bin/{name}"
+def run(
+    *argv: str | Path, timeout_s: float = COMMAND_TIMEOUT_S, feed: str = "", env: Mapping[str, str] | None = None
+) -> commands.Result:
+    """Run a command as the server's system user; ``env`` is added to our environment."""
+    # From a directory that this user may enter.
+    done = commands.run(as_postgres(*argv), timeout_s, feed=feed, env={**os.environ, **(env or {})}, cwd="/")
+    return done._replace(program=Path(argv[0]).name)
 
 
-def run(data: Path, name: str, *words: str, stdin: str = "", environment: dict[str, str] | None = None) -> str:
-    """Run one of the engine's programs. Raises Failed with its last words."""
-    said = {"capture_output": True, "text": True, "errors": "replace"}
-    done = subprocess.run([program(data, name), *words], input=stdin, env=environment, **said)  # type: ignore[call-overload]
-    if done.returncode:
-        words_said = (done.stderr or done.stdout).strip().splitlines()
-        raise Failed(f"{name}: {' / '.join(words_said[-3:]) or f'exit code {done.returncode}'}")
-    return str(done.stdout).strip()
+def psql(
+    programs: str, words: tuple[str, ...], text: str, timeout_s: float, env: Mapping[str, str], **values: str
+) -> str:
+    """Return what statements print; ``words`` say where to connect. Raises Failed.
+
+    They use ``values`` as psql variables: :'literal', :"identifier", :verbatim.
+    """
+    variables = [f"-v{name}={value}" for name, value in values.items()]
+    # Not /usr/bin/psql: Debian's wrapper, in Perl, takes ten times as long to start.
+    argv = (f"{programs}/psql", *PSQL_OPTIONS, *words, *variables, "-f", "-")
+    return run(*argv, timeout_s=timeout_s, feed=text, env=env).checked().strip()
+
+
+def member_sql(facts: Facts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
+    """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises Failed."""
+    env = {"PGOPTIONS": f"{NO_SEARCH_PATH} {options}"}
+    return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
+
+
+# Any running server on this host, known by its data directory
+
+
+def binaries(data: Path) -> str:
+    """Return the folder of the programs that fit the version of a data directory."""
+    return f"/usr/lib/postgresql/{(data / 'PG_VERSION').read_text().strip()}/bin"
+
+
+def tool(data: Path, name: str, *words: str) -> str:
+    """Run one of PostgreSQL's programs, and return what it prints. Raises Failed."""
+    # Dumps and checks take as long as the data is large: only the unit that we run in may end them.
+    return run(f"{binaries(data)}/{name}", *words, timeout_s=FOREVER).checked().strip()
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
-    """Return what statements print. They name values as psql does: :'a text', :"a name", :as_it_is. Raises Failed."""
-    given = [f"-v{name}={value}" for name, value in values.items()]
-    return run(data, *login(data, database, role), *given, "-f", "-", stdin=text, environment=environment_of(role))
-
-
-def login(data: Path, database: str, role: str) -> tuple[str, ...]:
-    """Return how psql is called for a session of a role."""
-    return "psql", "-XqAt", "-vON_ERROR_STOP=1", *way(data, role), "-d", database
+    """Run statements as a role, without a timeout, like `tool`; see also `psql`. Raises Failed."""
+    words = (*connection(data, role), "-d", database)
+    return psql(binaries(data), words, text, FOREVER, environment_of(role), **values)
 
 
 def environment_of(role: str) -> dict[str, str]:
-    """Return the variables of a session of a role."""
-    return {**os.environ, **(OWN_FUNCTIONS if role == SUPERUSER else {})}
+    """Return the variables that a session of a role needs."""
+    return {"PGOPTIONS": NO_SEARCH_PATH} if role == SUPERUSER else {}
 
 
-def way(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
-    """Return how a role reaches a running server on its own host, as that says itself."""
+def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
+    """Return the options by which a role connects to the server. Raises OSError if that does not run."""
     _, _, _, port, folder, *_ = (data / "postmaster.pid").read_text().splitlines()
     return "-h", folder, "-p", port, "-U", role
 
 
 def databases(data: Path) -> list[str]:
-    """Return the names of the databases that people made."""
-    question = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY datname"
-    return sql(data, "postgres", question).splitlines()
+    """Return the names of the databases, without templates."""
+    query = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY datname"
+    return sql(data, "postgres", query).splitlines()
 
 
 def owner_of(data: Path, database: str) -> str:
-    """Return whose a database is."""
-    question = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = :'name'"
-    return sql(data, "postgres", question, name=database)
+    """Return the role that owns a database."""
+    query = "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = :'name'"
+    return sql(data, "postgres", query, name=database)

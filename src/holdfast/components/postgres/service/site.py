@@ -1,10 +1,10 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A member of a database with two sites: postgres-tool site FACTS SETTINGS VERB
 
-run      keeps Patroni's ``standby_cluster`` as the term wants it, and reports to the other site
-prepare  before Patroni starts: waits until it is known which site is in charge, and fences this one if it is not
-clone    for Patroni: copies the data from the other site
-fetch NAME PATH   for PostgreSQL: gets a segment of the log that the other site has in its archive only
+run              reconciles Patroni's ``standby_cluster`` with the term, and reports to the other site
+prepare          before Patroni starts: waits until it is known which site is in charge, and fences this one if not
+clone            for Patroni: takes a base backup from the other site
+fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only in its archive
 """
 
 import json
@@ -17,29 +17,34 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from holdfast.host import errors, files, sites
+from holdfast.host import files, records, sites
 from holdfast.host.dcs import DcsError
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model import site_state
-from holdfast.model.site_state import IN_CHARGE, Report, SiteView
+from holdfast.model.site_state import Report, SiteView
 
 from . import remote_archive, standby
-from .dcs import LEADER, dcs_of
+from .dcs import CONFIG, LEADER, dcs_of
 from .dynamic_config import STANDBY, Config, read, without
 from .facts import Facts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat, start_of
-from .patroni_api import Api, LateError, wait_until
-from .sessions import Failed, run, sql
-from .switchover import LOOK_S, NOTHING, PID_LINE, STOP_S, noted, process
+from .patroni_api import LOOP_RUN_S, WAKE_UP, Api
+from .postmaster import PID_LINE, pid_file_number, pidfd
+from .sessions import COMMAND_TIMEOUT_S, member_sql, run
+from .switchover import FAST_STOP_TIMEOUT_S
 
-CONFIG = "config"
 # A standby cluster that follows nobody. It never reads this site's archive, which may have another history.
 FENCE = {"restore_command": "/bin/false", "create_replica_methods": ["other_site"]}
-# Between two looks: at rest, and for `HURRY_S` after a new term, until its site writes.
+# The interval of the loop: usually, and for up to `HURRY_S` after a new term has begun, until its site writes.
 REST_S, STEP_S, HURRY_S = 1.0, 0.2, 60.0
-# So long replicas leave it to their leader to stop cleanly. After that Patroni stops it as in a crash.
-CLEAN_S = 30.0
-PATIENCE_S = 25.0
-TROUBLE = (DcsError, Failed, LateError, OSError, errors.Failed, ValueError, LookupError, TypeError, AttributeError)
+# This long replicas let their leader stop cleanly. Then they set the fence, and Patroni stops it as in a crash.
+CLEAN_STOP_TIMEOUT_S = 30.0
+# Below the start timeout of Patroni's unit.
+PREPARE_TIMEOUT_S = 25.0
+# A diverged server that started less long ago is left to Patroni, which may be about to rewind it.
+REWIND_AFTER_S = 25.0
+TROUBLE = (DcsError, Failed, OSError, ValueError, LookupError, TypeError, AttributeError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +76,8 @@ def configure(member: Member, before: str, wanted: Config | None) -> None:
 
 def source(member: Member, host: str) -> Config:
     """Return the ``standby_cluster`` that follows a member of the other site."""
-    second_way = {"restore_command": member.fetch_far} if member.fetch_far else {}
-    return FENCE | second_way | {"host": member.far[host], "port": member.facts.port}
+    from_archive = {"restore_command": member.fetch_far} if member.fetch_far else {}
+    return FENCE | from_archive | {"host": member.far[host], "port": member.facts.port}
 
 
 def step(member: Member, view: SiteView, own: Report | None, waited_s: float) -> bool:
@@ -88,7 +93,7 @@ def step(member: Member, view: SiteView, own: Report | None, waited_s: float) ->
     if not is_standby:
         if own and own.writes and not view.term.lost:
             stop_cleanly(facts)
-        if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_S:
+        if view.term.lost or leader in ("", facts.name) or waited_s > CLEAN_STOP_TIMEOUT_S:
             configure(member, config, FENCE)
         return False
     if not own or own.writes:
@@ -97,7 +102,7 @@ def step(member: Member, view: SiteView, own: Report | None, waited_s: float) ->
         if can_follow(member, own, far[writer]):
             configure(member, config, source(member, writer) | {"primary_slot_name": SLOT})
             if not own.follows and standby.has_diverged(own, far[writer]):
-                have_rewound(facts)
+                stop_for_rewind(facts)
         if not leader:
             # Members that were rewound seem too far behind this site's last leader to be elected.
             dcs_of(facts).change({}, delete=["status"])
@@ -116,59 +121,62 @@ def take_over(member: Member, view: SiteView, own: Report, config: str) -> None:
 
 
 def stop_cleanly(facts: Facts) -> None:
-    """Stop the leader, which sends its last log to all that stream. Patroni 4.0 would demote it as in a crash."""
-    data = Path(facts.data)
-    # Whatever fails here, the fence comes next, and the other site waits for all log in any case.
+    """Stop the leader, which sends its last WAL to all that stream. Patroni 4.0 would demote it as in a crash."""
+    # Whatever fails here, the fence comes next, and the other site waits for all WAL in any case.
     with suppress(Failed, OSError):
-        sql(data, "postgres", "SET statement_timeout = '15s'; CHECKPOINT;")
-        # Patroni looks now, and not again in the middle of the stop.
-        Api(facts.url, facts.tls).ask("/config", "PATCH", NOTHING)
-        time.sleep(LOOK_S)
-        run(data, "pg_ctl", "stop", "--mode=fast", f"--timeout={STOP_S:.0f}", "-D", facts.data)
+        member_sql(facts, "SET statement_timeout = '15s'; CHECKPOINT;", COMMAND_TIMEOUT_S)
+        # Patroni's loop runs now, and not again in the middle of the stop.
+        Api(facts.url, facts.tls).ask("/config", "PATCH", WAKE_UP)
+        time.sleep(LOOP_RUN_S)
+        stop_server(facts, f"--timeout={FAST_STOP_TIMEOUT_S:.0f}")
         print("the leader has stopped cleanly")
 
 
+def stop_server(facts: Facts, waiting: str) -> None:
+    """Begin a fast shutdown; ``waiting``: the option that tells pg_ctl how long to wait for it. Raises Failed."""
+    run(f"{facts.programs}/pg_ctl", "stop", "--mode=fast", waiting, "-D", facts.data).checked()
+
+
 def can_follow(member: Member, own: Report, writer: Report) -> bool:
-    """Tell whether these data can follow a writer, if need be by its archive or a rewind; put them aside if not."""
+    """Tell whether this member can follow a writer, even by its archive or a rewind; if not, have it rebuilt."""
     facts = member.facts
     outdated = Path(f"{facts.data}.outdated")
-    if own.details["system"] != writer.details["system"]:
-        raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
+    if standby.history(own).system != standby.history(writer).system:
+        raise Failed("the other site has a different database, perhaps an empty one: this site keeps its data")
     diverged = Path(f"{facts.data}.diverged-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}")
     if timeline := standby.collision(own, writer):
-        put_aside(facts, diverged, f"both sites have written a timeline {timeline}")
+        move_aside(facts, diverged, f"both sites have written a timeline {timeline}")
         return False
     catches_up = member.fetch_far and member.catch_up.goes_on(own, writer, time.monotonic())
-    if standby.is_cut_off(own, writer) and not catches_up:
+    if standby.lacks_wal(own, writer) and not catches_up:
         shutil.rmtree(outdated, ignore_errors=True)
-        # On another timeline they may have commits that nobody else has.
+        # On another timeline it may have commits that nobody else has.
         kept = outdated if own.position[0] == writer.position[0] else diverged
-        put_aside(facts, kept, "the other site no longer has the log that they need")
+        move_aside(facts, kept, "the other site no longer has the WAL that it needs")
         return False
     if own.follows:
         shutil.rmtree(outdated, ignore_errors=True)
     return True
 
 
-def have_rewound(facts: Facts) -> None:
+def stop_for_rewind(facts: Facts) -> None:
     """Stop a server that has run for a while: Patroni compares timelines before a start, and not always later."""
-    data = Path(facts.data)
-    if time.time() - (data / "postmaster.opts").stat().st_mtime > PATIENCE_S:
-        print("this member has log that the other site has not: it stops for a rewind")
-        run(data, "pg_ctl", "stop", "--mode=fast", "--no-wait", "-D", facts.data)
+    if time.time() - Path(facts.data, "postmaster.opts").stat().st_mtime > REWIND_AFTER_S:
+        print("this member has WAL that the other site lacks: stopping it for a rewind")
+        stop_server(facts, "--no-wait")
 
 
-def put_aside(facts: Facts, kept: Path, why: str) -> None:
-    """Move the data away and end their server. Patroni then finds none, and asks for a clone."""
+def move_aside(facts: Facts, kept: Path, why: str) -> None:
+    """Move the data directory to ``kept``, and kill its server. Patroni then finds no data, and asks for a clone."""
     data = Path(facts.data)
-    postmaster = process(noted(data, PID_LINE), data)
+    postmaster = pidfd(pid_file_number(data, PID_LINE), data)
     files.move(data, kept)
     signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
     os.close(postmaster)
-    print(f"the data are copied anew, as {why}; the old ones are in {kept}")
+    print(f"rebuilding this member, as {why}; its old data is in {kept}")
 
 
-def attend(member: Member, view: SiteView, waited_s: float) -> bool:
+def reconcile(member: Member, view: SiteView, waited_s: float) -> bool:
     """Look at this member, take one step, and report; return whether it writes. Raises one of `TROUBLE`."""
     own = None
     with suppress(Failed, OSError):
@@ -184,10 +192,10 @@ def attend(member: Member, view: SiteView, waited_s: float) -> bool:
     return bool(own and own.writes)
 
 
-def keep(member: Member) -> None:
-    """Attend to this member for ever."""
+def reconcile_forever(member: Member) -> None:
+    """The main loop of the daemon."""
     term, since, due, said, offered = None, 0.0, 0.0, "", False
-    while True:
+    for _ in polls(FOREVER, STEP_S):
         now = time.monotonic()
         try:
             view = sites.view()
@@ -197,19 +205,18 @@ def keep(member: Member) -> None:
             hurry = now - since < HURRY_S and not standby.writer(view.term, view.reports(member.layer, writing))
             if hurry or now >= due:
                 due = now + REST_S - STEP_S / 2
-                if attend(member, view, now - since) and member.fetch and not offered:
+                if reconcile(member, view, now - since) and member.fetch and not offered:
                     remote_archive.offer(member.facts, member.fetch)
                     offered = True
                 said = ""
         except TROUBLE as error:
             if said != str(error):
                 print(said := str(error))
-        time.sleep(STEP_S)
 
 
 def is_prepared(member: Member) -> bool:
     """Tell whether Patroni may start: this site is in charge, or fenced. A new one would make an empty database."""
-    if Path(IN_CHARGE).exists():
+    if Path(site_state.IN_CHARGE).exists():
         return True
     config = dcs_of(member.facts).texts(CONFIG).get(CONFIG, "")
     if STANDBY in json.loads(config or "{}"):
@@ -222,13 +229,15 @@ def is_prepared(member: Member) -> bool:
 def clone(member: Member) -> None:
     """Become pg_basebackup from the other site's writer, as soon as there is one. Raises one of `TROUBLE`."""
     facts = member.facts
-    while (view := sites.view()).term.site != member.site:
+    # The other site may be away for any time, and without it there is nothing to copy.
+    for _ in polls(FOREVER, REST_S):
+        if (view := sites.view()).term.site == member.site:
+            break
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, dcs_of(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
             session, environment = remote_archive.login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
             os.execve(argv[0], argv, environment)  # noqa: S606
-        time.sleep(REST_S)
     raise Failed("this site is in charge: its members copy from their own leader")
 
 
@@ -240,21 +249,23 @@ def fetch(member: Member, name: str, path: Path) -> bool:
     view = sites.view()
     far = view.reports(member.layer, member.far)
     writer = standby.writer(view.term, far)
-    if not writer or not SEGMENT.fullmatch(name) or start_of(name, member.facts) >= far[writer].details["oldest"]:
+    if not writer or not SEGMENT.fullmatch(name):
+        return False
+    if start_of(name, member.facts) >= standby.history(far[writer]).oldest:
         return False
     remote_archive.fetch(member.facts, member.far[writer], name, path)
     return True
 
 
 def main(facts: str, settings: str, verb: str, *words: str) -> None:
-    """Do what the words ask for."""
-    member = Member(read_facts(facts), **read([settings]))
+    """Run a verb."""
+    member = records.load(Member, read([settings]) | {"facts": records.dump(read_facts(facts))})
     if verb == "prepare":
-        wait_until("this host knows which site is in charge", lambda: is_prepared(member), PATIENCE_S)
+        wait_until("news of which site is in charge", lambda: is_prepared(member), PREPARE_TIMEOUT_S)
     elif verb == "fetch":
         sys.exit(not fetch(member, words[0], Path(words[1])))
     else:
-        {"run": keep, "clone": clone}[verb](member)
+        {"run": reconcile_forever, "clone": clone}[verb](member)
 
 
 if __name__ == "__main__":

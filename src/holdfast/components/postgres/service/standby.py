@@ -2,20 +2,41 @@
 """What a database does at two sites: pure rules. `tests/test_sites_model.py` checks them in every order of events."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from holdfast.host import records
 from holdfast.model.site_state import Report, Term
 
 Reports = Mapping[str, Report]
-# For so long a member may come no nearer to the log that it could stream. An archive keeps it waiting for 30 s first.
+# A member that catches up from the archive is rebuilt after this long without progress. A new segment takes up to
+# 30 s to get there (archive_timeout).
 STALLED_S = 120.0
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """The ``details`` of a member's report: where its WAL comes from.
+
+    ``system``: the system identifier. By timeline, ``authors``: the host that wrote its heartbeats, and ``forks``:
+    its parent timeline and the LSN of the fork. ``oldest``: the first LSN that the member can still stream.
+    """
+
+    system: str = ""
+    authors: Mapping[str, str] = field(default_factory=dict)
+    forks: Mapping[str, list[str]] = field(default_factory=dict)
+    oldest: int = 0
+
+
+def history(report: Report) -> History:
+    """Return the history in a report. Raises Malformed."""
+    return records.load(History, report.details)
 
 
 def may_write(term: Term, near: Collection[str], far: Collection[str], reports: Reports) -> bool:
     """Tell whether the standby cluster of the site in charge may be promoted; ``near`` are its members.
 
     In a planned switch every member of the other site must be fenced, as any may have led last. And every member here
-    must have all of their log, as any may lead next.
+    must have all their WAL, as any may lead next.
     """
     if term.lost:
         return not any(reports[host].writes for host in far if host in reports)
@@ -32,7 +53,7 @@ def writer(term: Term, far: Reports) -> str:
 
 
 def ahead(own: Report, far: Reports) -> str:
-    """Return the fenced member of the other site that has most log, "" unless it has more than this one."""
+    """Return the fenced member of the other site that has most WAL, "" unless it has more than this one."""
     found = [host for host, each in far.items() if each.fenced and each.position > own.position]
     return max(found, key=lambda host: (far[host].position, host), default="")
 
@@ -40,25 +61,25 @@ def ahead(own: Report, far: Reports) -> str:
 def collision(own: Report, other: Report) -> str:
     """Return a timeline number that stands for different histories at two members, "" when there is none.
 
-    Patroni and pg_rewind take equal numbers for equal histories. But both sites count on by themselves while they are
-    apart. Then the timeline began at another position, or at least another host wrote its heartbeats.
+    Patroni and pg_rewind take equal numbers for equal histories. But each site numbers its timelines itself during a
+    partition. Then the timeline began at another LSN, or at least another host wrote its heartbeats.
     """
-    pairs = ((own.details[key], other.details[key]) for key in ("forks", "authors"))
+    pairs = ((history(own).forks, history(other).forks), (history(own).authors, history(other).authors))
     return next(
         (str(each) for ours, theirs in pairs for each in ours if theirs.get(each, ours[each]) != ours[each]), ""
     )
 
 
-def is_cut_off(own: Report, other: Report) -> bool:
-    """Tell whether the log that a member needs next is gone at the one that it should follow."""
-    return not own.follows and own.position[1] < int(other.details["oldest"])
+def lacks_wal(own: Report, other: Report) -> bool:
+    """Tell whether the WAL that a member needs next is gone from the one that it should follow."""
+    return not own.follows and own.position[1] < history(other).oldest
 
 
 def has_diverged(own: Report, other: Report) -> bool:
-    """Tell whether a member has replayed log that is not in the history of another one."""
-    (timeline, lsn), later = own.position, other.position[0]
-    while later > timeline and str(later) in other.details["forks"]:
-        parent, fork = other.details["forks"][str(later)]
+    """Tell whether a member has replayed WAL that is not in the history of another one."""
+    (timeline, lsn), later, forks = own.position, other.position[0], history(other).forks
+    while later > timeline and str(later) in forks:
+        parent, fork = forks[str(later)]
         if int(parent) == timeline:
             high, low = fork.split("/")
             return lsn > (int(high, 16) << 32) + int(low, 16)
@@ -68,7 +89,7 @@ def has_diverged(own: Report, other: Report) -> bool:
 
 @dataclass(slots=True)
 class CatchUp:
-    """How a member that is cut off gets on with the writer's archive: its smallest gap so far, and since when (s)."""
+    """A member that catches up from the writer's archive: its smallest gap so far, and since when."""
 
     gap_bytes: int = 0
     since_s: float = 0.0
@@ -76,9 +97,9 @@ class CatchUp:
     def goes_on(self, own: Report, writer: Report, now_s: float) -> bool:
         """Note how a member is now; tell whether it needs the archive, and may still get there with it.
 
-        Not if it needs a rewind: the log before the fork is not in that archive, and without it no server opens.
+        Not if it needs a rewind: the WAL before the fork is not in that archive, and without it no server opens.
         """
-        gap_bytes = int(writer.details["oldest"]) - own.position[1]
+        gap_bytes = history(writer).oldest - own.position[1]
         if gap_bytes <= 0 or has_diverged(own, writer):
             self.gap_bytes = 0
             return False

@@ -1,0 +1,47 @@
+# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+"""The note in the dcs that describes a restore, and the rule by which members wait for it."""
+
+import json
+from dataclasses import dataclass
+
+from holdfast.host import records
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreNote:
+    """One point-in-time recovery of the whole cluster. A field that is None is not known yet.
+
+    `recovery_target.py` begins it. ``wanted``: what the operator asked for. ``to``, ``timeline``: the recovery target
+    as the archive's program takes it. ``at``: its time. ``what``: the drop, if any. ``since``: when it was found.
+
+    `operations.py` adds ``host``: where the data is restored, ``former``: the leader until then ("" for none), and
+    ``before``: its timeline.
+
+    `restore.py` sets ``leads``: the member that has the right data and must start first, and ``until``: when the
+    timeline ``before`` was abandoned. ``given_up``: the operator cancels this restore. Times are in ISO 8601.
+    """
+
+    wanted: str = ""
+    to: tuple[str, ...] = ()
+    timeline: int = 0
+    at: str = ""
+    what: str = ""
+    since: str = ""
+    host: str | None = None
+    former: str | None = None
+    before: int | None = None
+    leads: str = ""
+    until: str | None = None
+    given_up: bool | None = None
+
+    def as_data(self) -> dict[str, object]:
+        """Return it as JSON data. What is not known yet is left out: readers go by which keys are there."""
+        return {key: each for key, each in records.dump(self).items() if each is not None}
+
+    def as_text(self) -> str:
+        """Return it as JSON."""
+        return json.dumps(self.as_data())
+
+    def holds_back(self, name: str, leader: str) -> bool:
+        """Tell whether a member must not start yet: it might lead with the data that is being replaced."""
+        return self.leads != name and (not self.leads or self.leads != leader)
