@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.postgres.service.facts import Facts
-from holdfast.host.errors import Failed
+from holdfast.host.errors import Failed, TimedOut
 from sqlkit import facts, script
 
 
@@ -210,6 +210,35 @@ def test_a_member_that_does_not_lead_changes_nothing() -> None:
     patroni = Patroni("b")
     patroni.deeds.append("POST /switchover")
     assert switch(patroni) == ["POST /switchover"]
+
+
+def test_a_leader_that_hangs_is_stopped_immediately_or_the_switchover_fails(tmp_path: Path) -> None:
+    rules: list[str] = []
+    stop = stop_and(rules)
+    stop.__globals__.update(FAST_STOP_TIMEOUT_S=0.05, REAP_TIMEOUT_S=0.0)
+    for ignored, immediate_s in (("INT", 30.0), ("INT QUIT", 0.05)):
+        stop.__globals__["IMMEDIATE_STOP_TIMEOUT_S"] = immediate_s
+        argv = ("sh", "-c", f"ulimit -c 0; trap '' {ignored}; echo; exec sleep 60")
+        with subprocess.Popen(argv, cwd=tmp_path, stdout=subprocess.PIPE) as postmaster:
+            assert postmaster.stdout
+            postmaster.stdout.readline()
+            (tmp_path / "postmaster.pid").write_text(notes(postmaster.pid, tmp_path))
+            if "QUIT" in ignored:
+                with pytest.raises(TimedOut, match="does not stop"):
+                    stop(tmp_path)
+                postmaster.kill()
+            else:
+                stop(tmp_path)
+                assert postmaster.wait(5) == -signal.SIGQUIT
+        assert rules[-1] == "delete table inet holdfast_handover", "connections are let in again"
+
+
+def test_patroni_is_given_a_synchronous_replica_that_streams() -> None:
+    best = script("postgres", "switchover")["best_candidate"]
+    members = cluster_of(b={"role": "replica"}, c={"lag": 9}, d={"state": "stopped"})["members"]
+    assert best(Patroni("b", members=members), "a") == "c"
+    with pytest.raises(Failed, match="nobody can take over"):
+        best(Patroni("b", members=members[-1:]), "a")
 
 
 class Dcs:

@@ -1,0 +1,217 @@
+"""A point-in-time recovery of PostgreSQL on its servers: what each step decides, and what is left when it fails."""
+
+import json
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.components.postgres.service import maintenance, partial_restore, restore, sessions
+from holdfast.components.postgres.service.facts import Facts
+from holdfast.components.postgres.service.recovery import ENDED_TOO_EARLY, Recovery
+from holdfast.components.postgres.service.restore_note import RestoreNote
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+from sqlkit import Keys, facts
+
+NOTE = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
+CONFIG = {"synchronous_mode": "quorum", "synchronous_mode_strict": False}
+
+
+@pytest.fixture(autouse=True)
+def as_ourselves(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sessions, "AS_POSTGRES", ())
+    for name in ("LEASE", "LEADER", "ROLLBACK", "REPLICA", "STOP"):
+        monkeypatch.setattr(restore, f"{name}_TIMEOUT_S", 0.0)
+
+
+def command(path: Path, text: str) -> str:
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(text if text.startswith("#!") else f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return str(path)
+
+
+def test_a_note_keeps_the_keys_that_earlier_versions_wrote() -> None:
+    found = {"wanted": "latest", "leads": "", "timeline": 0, "what": "", "at": "", "since": "x", "to": ["latest"]}
+    for data in (found, found | {"host": "b", "former": "", "before": 0, "until": "y", "given_up": True}):
+        assert records.load(RestoreNote, data).as_data() == data
+
+
+# The steps
+
+
+class Cluster(Keys):
+    """A dcs in which the member that the note names takes the lead at once."""
+
+    def change(self, put: Mapping[str, str], delete: Any = ()) -> None:
+        super().change(put, delete)
+        if (note := self.pending_restore()) and note.leads:
+            super().change({"leader": note.leads})
+
+
+class Patroni:
+    """Records changes of the configuration, or refuses them."""
+
+    def __init__(self, *, refuses: bool = False) -> None:
+        self.refuses = refuses
+        self.patches: list[object] = []
+
+    def ask(self, _path: str, _method: str, body: object) -> None:
+        if self.refuses:
+            raise ConnectionRefusedError
+        self.patches.append(body)
+
+    def try_to_ask(self, _path: str) -> dict[str, Any]:
+        return {}
+
+
+@pytest.fixture
+def own(tmp_path: Path) -> Facts:
+    """Member b, whose server does not run."""
+    (tmp_path / "data/base").mkdir(parents=True)
+    paths = {name: str(tmp_path / name) for name in ("data", "strict", "held")}
+    return facts(name="b", **paths)
+
+
+def fail(*_: object) -> None:
+    raise Failed("no room")
+
+
+def test_a_restore_ends_with_a_new_leader_and_the_old_configuration(
+    own: Facts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dcs, patroni = Cluster({"config": json.dumps(CONFIG), "sync": "old", "initialize": "7"}), Patroni()
+    deeds: list[str] = []
+    monkeypatch.setattr(restore, "recover", lambda *_: deeds.append("recover"))
+    monkeypatch.setattr(restore, "set_passwords", lambda *_: deeds.append("passwords"))
+    monkeypatch.setattr(restore, "Api", lambda *_: patroni)
+    restore.restore(own, dcs, NOTE)
+    assert set(dcs.all()) == {"config", "initialize", "restores", "leader"}
+    assert json.loads(dcs.all()["config"])["synchronous_mode_strict"], "commits waited for a replica"
+    assert (patroni.patches, Path(own.strict).exists()) == ([{"synchronous_mode_strict": False}], False)
+    restore.hold(own, dcs, NOTE)
+    restore.restore(own, dcs, NOTE)
+    assert deeds == ["recover", "passwords", "passwords"], "run again, it loses nothing that was written since"
+
+
+def test_nothing_is_restored_while_a_leader_renews_its_lease(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    dcs = Keys({"leader": "c"})
+    monkeypatch.setattr(restore, "recover", fail)
+    with pytest.raises(Failed, match="c could not be stopped"):
+        restore.restore(own, dcs, NOTE)
+    assert (dcs.keys, Path(own.data).exists()) == ({"leader": "c"}, True)
+
+
+def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
+    own: Facts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dcs = Cluster({})
+    monkeypatch.setattr(restore, "recover", fail)
+    with pytest.raises(Failed, match="no room; the cluster is as it was before, led by a"):
+        restore.restore(own, dcs, NOTE)
+    assert (dcs.keys, Path(own.data).exists()) == ({"leader": "a"}, False)
+
+
+def test_all_others_stay_held_until_the_former_leader_is_back(own: Facts) -> None:
+    dcs = Keys({})
+    assert "does not lead yet" in restore.roll_back(own, dcs, NOTE)
+    assert dcs.pending_restore() == replace(NOTE, leads="a")
+
+
+def test_a_rollback_on_another_member_removes_no_data(own: Facts) -> None:
+    restore.undo(replace(own, name="a"), Cluster({"restore": NOTE.as_text()}), NOTE)
+    assert Path(own.data).exists()
+
+
+def test_a_member_that_does_not_stop_is_not_called_archived(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    dcs = Keys({})
+    monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
+    with pytest.raises(TimedOut, match="this member to stop"):
+        restore.hold(own, dcs, NOTE)
+    assert (dcs.pending_restore(), own.archived.exists()) == (NOTE, False)
+
+
+def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: Facts) -> None:
+    Path(own.strict).write_text('{"synchronous_mode_strict": false}')
+    with pytest.raises(ConnectionRefusedError):
+        maintenance.leave_strict_mode(own, Patroni(refuses=True))  # type: ignore[arg-type]
+    assert Path(own.strict).exists()
+
+
+# The recovery
+
+# Logs what the file "script" says, and gives up if that is fatal; NO_TARGET makes it forget the target.
+POSTGRES = f"""#!{sys.executable}
+import pathlib, signal, sys
+data = pathlib.Path(sys.argv[2])
+if "-C" in sys.argv:
+    print("test -e fetches")
+    sys.exit()
+said = "" if "-crecovery_target_time=" in sys.argv else (data / "script").read_text()
+print(said, flush=True)
+if "FATAL" not in said:
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+    (data / "ready").touch()
+    signal.sigwait([signal.SIGINT])
+    (data / "ready").unlink()
+"""
+RESTORED = 'LOG:  restored log file "000000010000000000000005" from archive'
+
+
+def recovery(folder: Path, log: str, archive: str = "true") -> Recovery:
+    (folder / "pg_wal").mkdir()
+    (folder / "pg_wal/000000020000000000000005").touch()
+    (folder / "script").write_text(log)
+    command(folder / "bin/postgres", POSTGRES)
+    command(folder / "bin/pg_isready", f"test -e {folder}/ready")
+    command(folder / "bin/psql", "echo app")
+    return Recovery(str(folder / "bin"), folder, folder, command(folder / "archive", archive))
+
+
+def test_a_recovery_says_where_it_stopped_and_shuts_down_cleanly(tmp_path: Path) -> None:
+    (tmp_path / "fetches").touch()
+    log = f"{RESTORED}\nLOG:  recovery stopping before commit of transaction 7"
+    assert recovery(tmp_path, log).run("latest") == "recovery stopping before commit of transaction 7"
+    assert not (tmp_path / "ready").exists()
+
+
+def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    recovery(tmp_path, f"FATAL:  {ENDED_TOO_EARLY}").run("time", "2026-12-18")
+    assert "replaying all WAL" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("log", "archive", "words"),
+    [
+        ("", "echo no such backup >&2; exit 1", "cannot be restored: no such backup"),
+        ("FATAL:  invalid checkpoint record", "true", "cannot be replayed: invalid checkpoint record"),
+        (RESTORED, "true", "some WAL may be missing"),
+        (f"{RESTORED}\nFATAL:  {ENDED_TOO_EARLY}", "true", "some WAL may be missing"),
+    ],
+)
+def test_a_recovery_that_may_be_incomplete_fails(log: str, archive: str, words: str, tmp_path: Path) -> None:
+    with pytest.raises(Failed, match=words):
+        recovery(tmp_path, log, archive).run("latest")
+
+
+# A partial restore
+
+
+def test_a_table_is_committed_only_if_all_of_its_dump_has_arrived(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    got = tmp_path / "got"
+    got.touch()
+    command(tmp_path / "psql", f"exec cat > {got}")
+    (tmp_path / "postmaster.pid").write_text("1\n2\n3\n5432\n/run\n")
+    monkeypatch.setattr(partial_restore, "binaries", lambda _: str(tmp_path))
+    partial_restore.load(tmp_path, "app", "app", [("echo", "one"), ("echo", "two")])
+    assert got.read_text() == "BEGIN;\none\ntwo\nCOMMIT;\n"
+    got.write_text("")
+    with pytest.raises(Failed, match="nothing was restored: lost"):
+        partial_restore.load(tmp_path, "app", "app", [("sh", "-c", "echo half; echo lost >&2; exit 1")])
+    assert "COMMIT" not in got.read_text()
