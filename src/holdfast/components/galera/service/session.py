@@ -1,8 +1,10 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A session on this host's server, through its socket. The server knows us by our system user."""
 
+import errno
 import os
 import pwd
+import socket
 from typing import Any
 
 import pymysql  # type: ignore[import-untyped]
@@ -40,12 +42,12 @@ class SqlError(Failed):
 class Session:
     """One session, which is opened when it is needed, and again after it was lost."""
 
-    def __init__(self, socket: str = SOCKET) -> None:
-        self._socket = socket
+    def __init__(self, path: str = SOCKET) -> None:
+        self._path = path
         self._connection: Any = None
 
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
-        """Run one statement, and return its first column without NULLs. Raises TimedOut, Disconnected, SqlError."""
+        """Run one statement, and return its first column without NULLs. Raises Failed, or a subclass."""
         try:
             self._connection = self._connection or self._connect(timeout_s)
             # PyMySQL has no public way to give each statement its own timeout.
@@ -60,8 +62,8 @@ class Session:
         return [row[0].decode(errors="replace") for row in cursor.fetchall() if row[0] is not None]
 
     def _connect(self, timeout_s: float) -> Any:
-        return pymysql.connect(
-            unix_socket=self._socket,
+        connection = pymysql.Connection(
+            defer_connect=True,
             user=pwd.getpwuid(os.geteuid()).pw_name,
             # A socket needs no TLS, and a server whose certificate has expired must be told to read the new one.
             ssl_disabled=True,
@@ -70,10 +72,18 @@ class Session:
             # Every value comes as bytes.
             conv={},
             use_unicode=False,
-            connect_timeout=timeout_s,
             read_timeout=timeout_s,
             write_timeout=timeout_s,
         )
+        link = socket.socket(socket.AF_UNIX)
+        link.settimeout(timeout_s)
+        if code := link.connect_ex(self._path):
+            link.close()
+            if code in (errno.ENOENT, errno.ECONNREFUSED):
+                raise NotRunning("the server does not run")
+            raise Failed(f"the server takes no connection: {os.strerror(code)}")
+        connection.connect(link)
+        return connection
 
     def close(self) -> None:
         """End the session; the next statement opens another one."""
@@ -85,8 +95,6 @@ class Session:
 def _failure(error: Exception, timeout_s: float) -> Failed:
     if isinstance(error.__context__, TimeoutError):
         return TimedOut(f"no answer within {timeout_s:g} s")
-    if isinstance(error.__context__, FileNotFoundError | ConnectionRefusedError):
-        return NotRunning("the server does not run")
     code, message = error.args if len(error.args) == 2 else (0, str(error))
     return Disconnected(f"ERROR {code}: {message}") if code in _LOST else SqlError(code, message)
 

@@ -1,0 +1,363 @@
+"""What MariaDB's programs on servers decide and do, also when a step fails: with a scripted server and peers."""
+
+import json
+import socket
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from holdfast.components.galera.service import facts, reload, replication, site, status, switchover
+from holdfast.components.galera.service.decision import BUSY, READY, RUNS
+from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
+from holdfast.components.galera.service.standby import Heartbeat, Lineage
+from holdfast.components.galera.service.state import MemberState, Restore, Seeding, sparse
+from holdfast.host import records, sites
+from holdfast.host.errors import Failed, TimedOut
+from holdfast.model.site_state import Message, Report, SiteView, Term
+
+WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
+REPLICA = replace(WRITER, role="replica")
+
+
+class Scripted(Session):
+    """Answers a statement by the first key of ``script`` that it contains, and any other with no rows."""
+
+    def __init__(self, script: dict[str, Sequence[str] | Failed]) -> None:
+        super().__init__()
+        self.script = script
+        self.statements: list[str] = []
+
+    def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
+        self.statements.append(statement)
+        answer = next((each for key, each in self.script.items() if key in statement), ())
+        if isinstance(answer, Failed):
+            raise answer
+        return list(answer)
+
+    def ran(self, *beginnings: str) -> list[str]:
+        return [each for each in self.statements if each.startswith(beginnings)]
+
+
+def member_a(folder: Path) -> facts.Facts:
+    known: dict[str, Any] = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
+    known |= {name: folder / name for name in ("starting", "leaving", "seen", "ended")}
+    return facts.Facts(**known | {"own": "a", "members": dict.fromkeys("abc", ""), "domain": 1})
+
+
+@pytest.fixture
+def own(tmp_path: Path) -> facts.Facts:
+    return member_a(tmp_path)
+
+
+# The session, and the reload
+
+
+@pytest.fixture
+def hanging(tmp_path: Path) -> Iterator[Session]:
+    """A session on a server that takes connections and says nothing."""
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(str(tmp_path / "s"))
+        server.listen()
+        yield Session(str(tmp_path / "s"))
+
+
+def test_a_server_that_hangs_is_told_from_one_that_does_not_run(hanging: Session, tmp_path: Path) -> None:
+    with pytest.raises(TimedOut, match=r"within 0\.05 s"):
+        hanging.query("SELECT 1", timeout_s=0.05)
+    with pytest.raises(NotRunning):
+        Session(str(tmp_path / "nothing")).query("SELECT 1")
+
+
+def test_a_reload_that_times_out_fails(hanging: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reload, "TIMEOUT_S", 0.05)
+    with pytest.raises(SystemExit, match="the reload failed: no answer"):
+        reload.main(hanging, tmp_path / "parameters")
+
+
+def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_files_anyway(tmp_path: Path) -> None:
+    (path := tmp_path / "parameters").write_text("max_connections = 5\n")
+    with pytest.raises(SystemExit, match="ERROR 1231"):
+        reload.main(Scripted({"max_connections": SqlError(1231, "wrong value")}), path)
+    reload.main(Session(str(tmp_path / "nothing")), path)
+    reload.main(Scripted({"FLUSH": Disconnected("shutdown in progress")}), path)
+
+
+# What members tell each other
+
+
+def test_a_state_has_no_key_for_what_is_not_there() -> None:
+    """Readers, and members of an older version, ask whether these keys exist."""
+    assert not {"seed", "restore", "handed_over", "joiner_pid"} & sparse(MemberState(READY)).keys()
+    told = sparse(MemberState(READY, seed=Seeding(), restore=Restore(since="7")))
+    assert told["seed"] == {}
+    assert not {"host", "former", "until", "past"} & told["restore"].keys()
+
+
+def test_the_state_of_an_older_member_is_understood() -> None:
+    journal = {"wanted": "latest", "since": "7.0", "at": 0, "goal": {"history": "one"}, "phase": "done", "past": {}}
+    told = {"phase": "ready", "position": 9, "note": ["x", "3 y 5", ["x", "y"]], "restore": journal, "seed": {}}
+    state = records.load(MemberState, told)
+    assert state.answer.last_view
+    assert state.answer.last_view.members == {"x", "y"}
+    assert state.restore
+    assert state.restore.goal.history == "one"
+
+
+# Fencing and the choice of the writer
+
+
+@pytest.fixture
+def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Why servers were killed. Every round asks the peers, and the data are in the test's folder."""
+    found: list[str] = []
+    monkeypatch.setattr(status, "kill_server", lambda pid, why: found.append(f"{pid}: {why}"))
+    monkeypatch.setattr(status, "ALONE_S", -1.0)
+    monkeypatch.setattr(status, "DATA", tmp_path)
+    for name in ("RECEIVED", "PID_FILE", "ARCHIVED"):
+        monkeypatch.setattr(status, name, tmp_path / name)
+    return found
+
+
+def server(component: str = "Primary", writer: str = "a") -> Scripted:
+    variables = {"wsrep_cluster_status": component, "wsrep_ready": "ON", "wsrep_local_state": "4"}
+    return Scripted({"OBJECTAGG": [json.dumps(variables)], "SELECT name": [writer], "node_name": ["a", "b"]})
+
+
+@pytest.mark.usefixtures("killed")
+@pytest.mark.parametrize(("writer", "claims"), [("a", False), ("b", False), ("c", True)])
+def test_only_a_writer_that_has_left_is_replaced(own: facts.Facts, writer: str, claims: bool) -> None:
+    session = server(writer=writer)
+    status.Member(own, session).reconcile()
+    assert session.ran("UPDATE") == ["UPDATE holdfast.writer SET name = 'a' WHERE name = 'c'"] * claims
+
+
+@pytest.mark.usefixtures("killed")
+@pytest.mark.parametrize(("error", "why"), [(TimedOut("late"), "hangs: late"), (NotRunning(), "does not run")])
+def test_a_writer_that_stops_answering_has_no_role(own: facts.Facts, error: Failed, why: str) -> None:
+    member = status.Member(own, session := server())
+    member.reconcile()
+    assert member.role() == "writer"
+    session.script = {"": error}
+    member.reconcile()
+    assert (member.role(), member.state().why) == ("", why)
+
+
+@pytest.mark.parametrize(
+    ("others", "kills"),
+    [
+        ({}, [0, 0, 0]),
+        ({"b": MemberState(READY)}, [1]),
+        ({"b": replace(WRITER, members=("b", "c"))}, [0, 0, 1]),
+        ({"b": WRITER, "c": MemberState(READY)}, [0, 0, 0]),
+    ],
+    ids=["cut off", "awaited", "left out", "catching up"],
+)
+def test_a_member_without_a_quorum_serves_nobody_and_is_restarted_only_if_that_helps(
+    own: facts.Facts, killed: list[str], monkeypatch: pytest.MonkeyPatch, others: object, kills: list[int]
+) -> None:
+    monkeypatch.setattr(status, "states", lambda *_: others)
+    member = status.Member(own, session := server("non-Primary", writer="c"))
+    for expected in kills:
+        member.reconcile()
+        assert (member.role(), len(killed)) == ("", expected)
+    assert not session.ran("UPDATE")
+
+
+@pytest.mark.parametrize(
+    ("other", "present", "is_killed"),
+    [
+        (READY, (), True),
+        (READY, (".sst",), True),
+        (READY, (".sst", "RECEIVED"), False),
+        (READY, ("RECEIVED",), True),
+        (READY, ("PID_FILE",), False),
+        (RUNS, (".sst",), False),
+        (BUSY, (".sst",), False),
+    ],
+    ids=["waits", "half an SST", "SST has arrived", "SST is in place", "has joined", "donor runs", "donor is busy"],
+)
+def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
+    tmp_path: Path,
+    killed: list[str],
+    monkeypatch: pytest.MonkeyPatch,
+    other: str,
+    present: tuple[str],
+    is_killed: bool,
+) -> None:
+    monkeypatch.setattr(status, "states", lambda *_: {"b": MemberState(other)})
+    own, now_s = member_a(tmp_path), time.monotonic()
+    records.write(own.starting, MemberState(BUSY, begun_s=now_s, joiner_pid=77))
+    for name in present:
+        (tmp_path / name).write_text("77")
+    member = status.Member(own, Scripted({"": NotRunning()}))
+    member.reconcile()
+    assert not killed
+    monkeypatch.setattr(status, "time", SimpleNamespace(monotonic=lambda: now_s + 20.0))
+    member.reconcile()
+    assert killed == ["77: waits for a state transfer, and no donor is left"] * is_killed
+
+
+# Switchover
+
+
+def test_the_next_writer_is_synced_and_the_most_advanced() -> None:
+    others = {"b": replace(REPLICA, position=8), "c": replace(REPLICA, position=9), "d": replace(REPLICA, state=2)}
+    assert (switchover.successor(others, ""), switchover.successor(others, "b")) == ("c", "b")
+    with pytest.raises(Failed, match="d cannot take over"):
+        switchover.successor(others, "d")
+    with pytest.raises(Failed, match="none can take over"):
+        switchover.successor({"d": others["d"]}, "")
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, MemberState]:
+    """What the members say during a switchover from a to b, which waits for nothing."""
+    found = {"a": WRITER, "b": WRITER}
+    monkeypatch.setattr(switchover, "state_of", lambda _, name: found[name])
+    monkeypatch.setattr(switchover, "states", lambda *_: {"b": REPLICA})
+    for name in ("ROUTERS_S", "DRAIN_S", "TIMEOUT_S"):
+        monkeypatch.setattr(switchover, name, 0.0)
+    return found
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_switchover_kills_idle_sessions_only_and_then_changes_the_writer(own: facts.Facts) -> None:
+    session = Scripted({"PROCESSLIST": ["5 0", "6 1"], "KILL": SqlError(1094, "Unknown thread id")})
+    assert switchover.switch_over(own, session, "") == "b is the writer now; 1 busy sessions were cut off"
+    assert session.ran("KILL", "UPDATE") == ["KILL 5", "UPDATE holdfast.writer SET name = 'b' WHERE name = 'a'"]
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_writer_takes_sessions_again_when_its_switchover_fails(own: facts.Facts) -> None:
+    with pytest.raises(SqlError):
+        switchover.switch_over(own, Scripted({"UPDATE": SqlError(1213, "Deadlock")}), "")
+    assert not own.leaving.exists()
+
+
+def test_a_switchover_needs_a_writer_before_and_after(own: facts.Facts, cluster: dict[str, MemberState]) -> None:
+    cluster["b"] = REPLICA
+    with pytest.raises(TimedOut, match="b to become the writer"):
+        switchover.switch_over(own, Scripted({}), "")
+    cluster["a"], session = REPLICA, Scripted({})
+    assert "not the writer" in switchover.switch_over(own, session, "")
+    assert not session.statements
+
+
+# Two sites
+
+BEAT = Heartbeat(7, "north", 1, origin="shop")
+FAR_WRITER = Report(2, True, False, False, [9], 0.0, {"history": "h", "origin": "shop", "token": "", "opened": 0})
+
+
+def in_north(own: facts.Facts, beat: Heartbeat = BEAT, *, writable: bool = True) -> tuple[site.Member, Scripted]:
+    session = Scripted(
+        {
+            "@@read_only": [str(int(not writable))],
+            "JSON_ARRAY(": ['["a", "one", ["a", "b"]]'],
+            f"FROM {site.HEARTBEAT}": [records.text(beat)],
+        }
+    )
+    return site.Member(own, session, "database", "north", {"z": "10.6.0.1"}, 101, "secret"), session
+
+
+def knows(monkeypatch: pytest.MonkeyPatch, term: Term, *, in_charge: bool = False, fenced: str = "") -> None:
+    report = Report(term.number, False, True, False, [7], 0.0, {})
+    hosts = {name: Message(term, False, {"database": report}) for name in fenced}
+    monkeypatch.setattr(sites, "view", lambda: SiteView(time.time(), term, in_charge, hosts))
+
+
+def test_a_member_that_lost_its_term_is_fenced_first_even_without_a_quorum(
+    own: facts.Facts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    knows(monkeypatch, Term(2, "south"))
+    member, session = in_north(own)
+    session.script["JSON_ARRAY("] = SqlError(1047, "WSREP has not yet prepared node for application use")
+    with pytest.raises(SqlError):
+        site.reconcile(member)
+    assert session.ran("SET")[0] == "SET GLOBAL read_only = 1"
+    assert session.statements[-1] == "SET wsrep_sync_wait = 0"
+
+
+@pytest.mark.parametrize(("fenced", "closes"), [("a", False), ("ab", True)])
+def test_the_final_heartbeat_waits_until_every_member_is_fenced(
+    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, fenced: str, closes: bool
+) -> None:
+    knows(monkeypatch, Term(2, "south"), fenced=fenced)
+    member, session = in_north(own, writable=False)
+    assert site.reconcile(member).fenced
+    assert ['"final": true' in each for each in session.ran("UPDATE")] == [True] * closes
+
+
+@pytest.mark.parametrize(
+    ("beat", "in_charge", "writes"),
+    [(BEAT, True, True), (BEAT, False, False), (replace(BEAT, site="south"), True, False)],
+    ids=["in charge", "gate is shut", "the other site has not finished"],
+)
+def test_a_member_becomes_writable_only_with_an_open_gate_and_its_own_heartbeat(
+    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, beat: Heartbeat, in_charge: bool, writes: bool
+) -> None:
+    knows(monkeypatch, Term(1, "north"), in_charge=in_charge)
+    member, session = in_north(own, beat, writable=False)
+    assert site.reconcile(member).writes == writes
+    assert session.ran("SET GLOBAL") == ["SET GLOBAL read_only = 0"] * writes
+
+
+@pytest.fixture
+def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """What was done with dumps, in order."""
+    done: list[str] = []
+
+    def fetch(_source: object, file: Path) -> int:
+        file.touch()
+        done.append("fetch")
+        return 9
+
+    monkeypatch.setattr(site, "COPIES", tmp_path)
+    monkeypatch.setattr(site, "logged", lambda *_: 0)
+    monkeypatch.setattr(replication, "fetch", fetch)
+    monkeypatch.setattr(replication, "dump", lambda file: done.append(f"keep {file.name.partition('-')[0]}"))
+    monkeypatch.setattr(replication, "load", lambda _: done.append("load"))
+    return done
+
+
+@pytest.mark.parametrize(("leader", "last"), [("south", ["load"]), ("north", [])])
+def test_diverged_data_are_kept_before_they_are_replaced_and_stay_if_their_site_took_over_meanwhile(
+    own: facts.Facts, monkeypatch: pytest.MonkeyPatch, dumps: list[str], leader: str, last: list[str]
+) -> None:
+    knows(monkeypatch, Term(3, leader))
+    site.copy(in_north(own)[0], "z", FAR_WRITER)
+    assert dumps == ["fetch", "keep diverged", *last]
+
+
+def test_data_are_never_replaced_by_those_of_another_database(own: facts.Facts, dumps: list[str]) -> None:
+    with pytest.raises(Failed, match="another database"):
+        site.copy(in_north(own, replace(BEAT, origin="blog"))[0], "z", FAR_WRITER)
+    assert not dumps
+
+
+@pytest.mark.usefixtures("dumps")
+def test_half_a_load_stays_marked_as_incomplete(own: facts.Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    knows(monkeypatch, Term(2, "south"))
+    monkeypatch.setattr(replication, "load", lambda _: Scripted({"": Failed("disk full")}).query(""))
+    member, session = in_north(own)
+    with pytest.raises(Failed, match="disk full"):
+        site.copy(member, "z", FAR_WRITER)
+    assert records.text(Lineage(copying=True)) in session.ran("REPLACE")[-1]
+
+
+@pytest.mark.parametrize(("exit_code", "left"), [(0, ["dump.gz"]), (2, [])])
+def test_a_dump_exists_only_if_it_is_complete(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, exit_code: int, left: list[str]
+) -> None:
+    (fake := tmp_path / "mariadb-dump").write_text(f"#!/bin/sh\necho rows; exit {exit_code}\n")
+    fake.chmod(0o755)
+    monkeypatch.setattr(replication, "_environment", lambda _: {"PATH": f"{tmp_path}:/usr/bin:/bin"})
+    with pytest.raises(Failed, match="mariadb-dump: exit code 2") if exit_code else nullcontext():
+        replication.dump(tmp_path / "copies/dump.gz")
+    assert [each.name for each in (tmp_path / "copies").iterdir()] == left
