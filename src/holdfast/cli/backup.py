@@ -34,7 +34,7 @@ def backup_list(
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Check that new log reaches every repository. Exit code 3 if it does not, or if there is no backup."""
+    """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or if there is no backup."""
     found = _show(cluster_of(file, open_design(file), without=without or ()), output, thorough=True)
     sick = [each for each in found if each.problem]
     if sick or not found:

@@ -1,4 +1,4 @@
-"""Places that keep backups: hosts of the file, a bucket, or a directory on a server that speaks SFTP."""
+"""Backup repositories: hosts of the file, a bucket, or a directory on a server that speaks SFTP."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -95,7 +95,7 @@ class Sftp(Elsewhere):
 
 
 class Place(BaseModel):
-    """One place where backups are kept: hosts of this file, or somewhere else."""
+    """One item of ``to``: hosts of this file, or somewhere else."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -114,8 +114,8 @@ class BackupOptions(Options):
 
     to: tuple[Place, ...] = Field(
         default=(),
-        description="Places that each keep a whole set of backups. By default two hosts of the layer, if possible "
-        "without a database.",
+        description="Repositories, each with a whole set of backups. By default two hosts of the layer, if "
+        "possible without a database.",
     )
     keep: Days = Field(
         default=DEFAULT_RETENTION, description="Retention: how far back point-in-time recovery reaches."
@@ -123,7 +123,7 @@ class BackupOptions(Options):
     schedule: TimeOfDay = Field(default="02:30", description="When the daily backup begins (UTC).")
     check: Mapping[str, str] = Field(
         default_factory=dict,
-        description="Queries for the test restore, by database name. A result must not be empty, 0 or false.",
+        description="Queries for the restore test, by database name. A result must not be empty, 0 or false.",
     )
 
 
@@ -154,7 +154,7 @@ def backup_options(layer: Layer) -> BackupOptions:
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     """Return all repositories in the order of the file; by default two hosts, so that one is never the leader's.
 
-    A site has those on its own hosts. Places elsewhere belong to the first one: sites must never share an archive.
+    A site has those on its own hosts. Off-site ones belong to the first one: sites must never share an archive.
     """
     named: list[tuple[str, Elsewhere | None]] = []
     for each in backup_options(layer).to:

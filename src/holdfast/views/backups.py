@@ -16,7 +16,7 @@ _UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 def backups_lines(found: Iterable[Backups]) -> RenderableType:
-    """Return every database with the places that keep it, and what is wrong with them."""
+    """Return every database with the repositories that keep it, and what is wrong with them."""
     every = tuple(found)
     if not every:
         return Page((say(("✖ there are no backups", "bold red"), ": add backup: {} under layers"),))
@@ -34,7 +34,7 @@ def _complaints(each: Backups) -> Iterable[str]:
     if each.problem:
         yield f"{each.place}: {clean(each.problem)}"
     for begin, end in each.gaps:
-        yield f"{each.place}: log is missing, so no moment from {_moment(begin)} to {_moment(end)} can be restored"
+        yield f"{each.place}: the archive has a gap: nothing from {_moment(begin)} to {_moment(end)} can be restored"
 
 
 def _row(each: Backups) -> list[Text]:

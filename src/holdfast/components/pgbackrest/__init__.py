@@ -1,4 +1,4 @@
-"""pgBackRest: backups of every database, and its log, in several places at once."""
+"""pgBackRest: backups of every database, and its WAL, in several repositories at once."""
 
 from holdfast.components.pgbackrest.build import build, data, declare
 from holdfast.components.pgbackrest.faults import faults

@@ -10,7 +10,7 @@ from holdfast.model.quoting import shell
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 
-_ORDERS = "orders go on, and nothing acknowledged is lost; the log that was missed is handed over later"
+_ORDERS = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
 # A file in the place of the directory: whoever wants to write there is refused at once.
 _AWAY = """
 set -eu

@@ -11,7 +11,7 @@ MOST = 8
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that have a database with a log, or a repository; none without a layer of this kind."""
+    """Return the hosts that have a database with a WAL, or a repository; none without a layer of this kind."""
     if not layer.hosts:
         return ()
     return tuple(sorted({*logged_hosts(spec), *(each.host for each in repositories(spec, layer) if each.host)}))
@@ -43,7 +43,7 @@ def _wrong(spec: Spec, layer: Layer) -> Iterator[Problem]:
     for index, each in enumerate(backup_options(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (each.hosts, each.s3, each.sftp))) != 1:
-            yield Problem(path, "a place is one of hosts, s3 and sftp", "write each as an item of its own")
+            yield Problem(path, "a repository is one of hosts, s3 and sftp", "write each as an item of its own")
         for turn, host in enumerate(each.hosts):
             if host not in known:
                 yield Problem((*path, "hosts", turn), f"no host {host}", f"write one of {', '.join(sorted(known))}")
@@ -51,7 +51,7 @@ def _wrong(spec: Spec, layer: Layer) -> Iterator[Problem]:
                 yield Problem((*path, "hosts", turn), f"host {host} is named twice", "remove one")
             seen.add(host)
     if len(repositories(spec, layer)) > MOST:
-        yield Problem(("layers", layer.name, "to"), f"there can be {MOST} places at most", "remove some")
+        yield Problem(("layers", layer.name, "to"), f"there can be {MOST} repositories at most", "remove some")
 
 
 def files(layer: Layer) -> Mapping[str, str]:

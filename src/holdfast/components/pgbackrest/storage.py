@@ -7,7 +7,7 @@ from holdfast.model.storage import S3, Elsewhere, Sftp
 
 
 def settings(place: Elsewhere, cluster: str, secrets: str, folder: str) -> Mapping[str, str]:
-    """Return the engine's settings for a place.
+    """Return the engine's settings for an off-site repository.
 
     ``secrets``: what the names of its values begin with; ``folder``: what the paths of its copied files do.
     """

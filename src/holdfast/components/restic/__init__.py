@@ -1,4 +1,4 @@
-"""restic: the files of applications, in the places that keep the backups of databases."""
+"""restic: the files of applications, in the repositories that keep the backups of databases."""
 
 from holdfast.components.restic.build import build, data, declare
 from holdfast.components.restic.inventory import inventory

@@ -31,10 +31,10 @@ def looked_after(context: Context) -> tuple[Repository, ...]:
 
 
 def storages(context: Context) -> tuple[str, ...]:
-    """Return the places elsewhere to which a member sends the cluster's state."""
+    """Return the off-site repositories to which a member sends the cluster's state."""
     return tuple(each.place for each in looked_after(context) if each.elsewhere)
 
 
 def has_database(spec: Spec, host: str) -> bool:
-    """Tell whether a host has a database that makes its own backups, and needs places for them."""
+    """Tell whether a host has a database that makes its own backups, and needs repositories for them."""
     return any(host in layer.hosts for layer in spec.layers.values() if layer.options.copies_itself)

@@ -107,7 +107,9 @@ def checked(repository: Repository, result: commands.Result) -> str:
     # Files come and go while they are read.
     errors = [each for each in lines if each.startswith("error: ") and VANISHED not in each]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
-        raise Failed(f"{repository.place}: {(errors or lines or [result.failure])[-1]}")
+        # Of a command whose output it stores, restic's own error gives only the exit code.
+        said = [each for each in lines if each.startswith("subprocess ")] if "command failed" in result.stderr else []
+        raise Failed(f"{repository.place}: {(said or errors or lines or [result.failure])[-1]}")
     return result.stdout
 
 
