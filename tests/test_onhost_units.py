@@ -84,7 +84,7 @@ def test_services_that_came_with_the_application_are_loose_unless_they_are_someb
         "httpd": ["httpd.service"],
     }
     assert units.loose_units(ledger_with(masked=ledger["masked"], units={"httpd.service": {}})).keys() == {"flux"}
-    assert units.loose_units({"masked": [], "units": {}}) == {}
+    assert units.loose_units(ledger_with(masked=[], units={})) == {}
 
 
 GONE = "7f00-7f10 r-xp 00000000 00:1f 77 /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)\n"
