@@ -27,7 +27,7 @@ from holdfast.design.cluster_status import HEALTHY
 from holdfast.drills.environment import Environment
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.lab import freezer, partitions
-from holdfast.lab.host import run
+from holdfast.lab.computer import run
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import lab_obstacle
 from holdfast.lab.plan import LabError, LabPlan

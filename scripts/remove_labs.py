@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.lab.host import LABS
+from holdfast.lab.computer import LABS
 from holdfast.lab.lab import Lab, LabError, LabPlan, remove_images
 
 

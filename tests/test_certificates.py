@@ -18,7 +18,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.files import digest_of
 from holdfast.model.parts import Certificate, File, value
 from holdfast.runner import authority
-from holdfast.runner.authority import Pair, confined, delegate, issue, new_authority, now, renewed_authority
+from holdfast.runner.authority import Pair, delegate, issue, name_constrained, new_authority, now, renewed_authority
 from holdfast.runner.manifest import to_act, to_look
 from holdfast.runner.onhost import act, certificates, look
 
@@ -105,15 +105,15 @@ def test_old_and_new_authority_accept_each_others_certificates(tmp_path: Path) -
 
 def test_what_people_import_is_good_for_the_names_in_use_only(tmp_path: Path) -> None:
     root = new_authority("toy", now())
-    shown = Pair(confined(root, (WANTED,), "", now()), root.key)
+    shown = Pair(name_constrained(root, (WANTED,), "", now()), root.key)
     strange = Certificate("x", "bank.example", ("bank.example",), ("10.0.0.9",))
     issuer = delegate(root, WANTED, now())
     renewed = issue(issuer, WANTED, now()).certificate + issuer.certificate
     chains = issue(root, WANTED, now()).certificate, renewed, issue(root, strange, now()).certificate
     assert [accepts(tmp_path, shown, chain) for chain in chains] == [True, True, False]
     # It stays as it was imported, until a name comes or goes.
-    assert confined(root, (WANTED,), shown.certificate, now()) == shown.certificate
-    assert accepts(tmp_path, Pair(confined(root, (WANTED, strange), shown.certificate, now()), ""), chains[2])
+    assert name_constrained(root, (WANTED,), shown.certificate, now()) == shown.certificate
+    assert accepts(tmp_path, Pair(name_constrained(root, (WANTED, strange), shown.certificate, now()), ""), chains[2])
 
 
 @pytest.mark.parametrize(("years", "same"), [(0, True), (7.5, True), (8.5, False)])

@@ -6,7 +6,7 @@ import pytest
 
 import proofs
 from holdfast.drills.record_json import as_json
-from holdfast.runner.runs import Past
+from holdfast.runner.runs import RunSummary
 from holdfast.views.description.subject import Record
 from test_description import document, row, rows, subject
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 def ran(command: str, figures: Any, day: int = 20, lab: bool = False, result: str = "done") -> Record:
     begun, ended = (f"2026-12-{day}T10:00:{second}+00:00" for second in ("00", "42"))
     verb, digest = command.partition(" ")[0], subject("usual").design.digest
-    return Record(Past("", begun, verb, digest, result, command=command, ended=ended, lab=lab), figures)
+    return Record(RunSummary("", begun, verb, digest, result, command=command, ended=ended, lab=lab), figures)
 
 
 def served(per_s: float) -> Any:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.lab import disk, freezer, partitions, power, power_on, slow_disk, slow_link
+from holdfast.lab.computer import module_argv
 from holdfast.lab.frames import HELD_FRAMES, DelayQueue
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, delayed_link_name, link_name, table_name
@@ -204,7 +205,7 @@ def test_blows_fall_underneath_and_can_be_undone() -> None:
 
 def test_a_frozen_machine_is_silent_too() -> None:
     (program, script), freeze = HYPERVISOR_OF_LAB.freeze("a").inject
-    assert (program, freeze) == ("nft", freezer.argv("freeze", "shop", "a"))
+    assert (program, freeze) == ("nft", module_argv("freezer", "freeze", "shop", "a"))
     assert "accept" not in script
     assert script.count("counter drop") == 4
 

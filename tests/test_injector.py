@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from fake_wire import FakeWire
 from holdfast.drills.faults.injector import InjectionError, Injector
 from holdfast.host.errors import Failed
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
@@ -23,7 +24,6 @@ from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
 from holdfast.wire.base import Wire, WireError
-from holdfast.wire.fake import FakeWire
 from holdfast.wire.local import LocalWire
 
 Data = dict[str, Any]

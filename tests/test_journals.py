@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from fake_wire import FakeWire
 from holdfast.design.design import make_design
 from holdfast.drills.monitoring.clocks import Clock, Tick
 from holdfast.drills.monitoring.journals import (
@@ -25,7 +26,6 @@ from holdfast.model.contract import Component, Drills
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
-from holdfast.wire.fake import FakeWire
 from toys import TOYS, spec
 
 # The machine's wall clock shows 1,000,000 s at second 100 of the drill.

@@ -9,6 +9,7 @@ from benchmarks.steal import StealMonitor
 
 from checkkit import write
 from clikit import Desk, a_shop
+from fake_wire import FakeWire
 from holdfast.cli.common import open_design
 from holdfast.drills.environment import Environment, obstacle
 from holdfast.drills.faults.catalogue import faults_of, scenarios
@@ -29,7 +30,6 @@ from holdfast.drills.maintenance import MaintenanceResult
 from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict
 from holdfast.drills.scenario import PlannedFault, Scenario, other_seed
 from holdfast.model.errors import Exit
-from holdfast.wire.fake import FakeWire
 
 EXAMPLES = ("cluster.yaml", "examples/standard/cluster.yaml")
 

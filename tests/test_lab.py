@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.lab import disk, host, image, lab, machine, network, owner, plan, processes
+from holdfast.lab import computer, disk, image, lab, machine, network, owner, plan, processes
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan
 
 
@@ -179,39 +179,39 @@ def test_a_machine_is_recognised_by_its_directory() -> None:
 
 
 def test_a_lock_is_held_until_it_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host, "STATE", tmp_path)
-    monkeypatch.setattr(host, "LOCKS", tmp_path / "locks")
+    monkeypatch.setattr(computer, "STATE", tmp_path)
+    monkeypatch.setattr(computer, "LOCKS", tmp_path / "locks")
     said: list[str] = []
-    assert not host.held("image")
-    with host.locked("image", said.append):
-        assert host.held("image")
-        with host.locked("network", said.append):
-            assert host.held("network")
-    assert not host.held("image")
+    assert not computer.held("image")
+    with computer.locked("image", said.append):
+        assert computer.held("image")
+        with computer.locked("network", said.append):
+            assert computer.held("network")
+    assert not computer.held("image")
     assert list((tmp_path / "locks").iterdir()) == []
     assert said == []
 
 
 def test_a_failed_host_command_says_which_and_why() -> None:
     with pytest.raises(LabError, match=r"`ls /no-such-place` failed: .*No such file"):
-        host.run(["ls", "/no-such-place"])
+        computer.run(["ls", "/no-such-place"])
     with pytest.raises(LabError, match="has no `no-such-command`"):
-        host.run(["no-such-command"])
+        computer.run(["no-such-command"])
 
 
 def test_missing_programs_are_named_by_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(host, "program", lambda name: None if name in ("mmdebstrap", "nft") else name)
-    assert host.lab_obstacle() == "programs are missing: apt-get install mmdebstrap nftables"
+    monkeypatch.setattr(computer, "program", lambda name: None if name in ("mmdebstrap", "nft") else name)
+    assert computer.lab_obstacle() == "programs are missing: apt-get install mmdebstrap nftables"
 
 
 def test_without_root_there_is_no_lab(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    assert "sudo" in (host.lab_obstacle() or "")
+    assert "sudo" in (computer.lab_obstacle() or "")
 
 
 def test_images_in_use_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (host, lab):
+    for module in (computer, lab):
         monkeypatch.setattr(module, "STATE", tmp_path)
         monkeypatch.setattr(module, "LOCKS", tmp_path / "locks")
     for module in (image, lab):

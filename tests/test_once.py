@@ -14,7 +14,7 @@ from holdfast.model.contract import Releases
 from holdfast.model.parts import File, Once, Part
 from holdfast.model.restore import Prepared
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import Fit, Operation
+from holdfast.runner.operation import MatchRelease, Operation
 from holdfast.wire.base import WireError
 from test_converge import Lab
 from toys import TOYS, spec
@@ -101,7 +101,7 @@ def fitted(lab: Lab, known: tuple[str, ...], back_to: Callable[[str], Design | N
     at = {release: datetime(2026, 12, number, tzinfo=UTC) for number, release in enumerate(known, 1)}
     ask = Prepared("store", ("list",), lambda _: at)
     lab.toys = lab.toys | {"store": replace(lab.toys["store"], releases=Releases(prepared=lambda _: ask))}
-    step = Fit("store", "second", back_to, "the store fits its data")
+    step = MatchRelease("store", "second", back_to, "the store fits its data")
     asyncio.run(lab.cluster().carry_out(Operation("restore", (step,))))
 
 

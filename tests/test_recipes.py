@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from fake_wire import FakeWire
 from holdfast.cli.common import store
 from holdfast.design.errors import SpecError
 from holdfast.design.load import load, recipe_of, release_of
@@ -18,7 +19,6 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import GIVEN
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, packed
-from holdfast.wire.fake import FakeWire
 
 CLUSTER = """\
 name: shop

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.replace import get_to_know
+from holdfast.cli.replace import accept_host_key
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
@@ -59,12 +59,12 @@ def test_a_new_host_key_is_believed_only_when_it_was_given(tmp_path: Path) -> No
     known = KnownKeys(where.known_keys)
     assert known.accepts(where.address, OLD.line)
     with pytest.raises(RunError, match="add --host-key SHA256:new"):
-        get_to_know(where, NEW, [], yes=True)
+        accept_host_key(where, NEW, [], yes=True)
     with pytest.raises(RunError, match=r"shows the SSH host key SHA256:new, not SHA256:other"):
-        get_to_know(where, NEW, ["SHA256:other"], yes=True)
+        accept_host_key(where, NEW, ["SHA256:other"], yes=True)
     assert known.accepts(where.address, OLD.line)
-    get_to_know(where, NEW, ["SHA256:other", NEW.fingerprint], yes=True)
+    accept_host_key(where, NEW, ["SHA256:other", NEW.fingerprint], yes=True)
     assert known.accepts(where.address, NEW.line)
     assert not known.accepts(where.address, OLD.line)
     # A second run after an interruption asks nobody.
-    get_to_know(where, NEW, [], yes=True)
+    accept_host_key(where, NEW, [], yes=True)

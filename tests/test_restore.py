@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.cli.common import moment_of
+from holdfast.cli.common import parse_time
 from holdfast.cli.restore import entered, refuse_unreachable
 from holdfast.components.postgres.operations import read_moments
 from holdfast.components.postgres.service import dropped_tables, recovery_target, start
@@ -42,18 +42,18 @@ layers:
 
 
 def test_a_moment_is_told_in_utc() -> None:
-    assert moment_of("--to", "2026-12-18 14:03:00+01:00", NOW) == datetime(2026, 12, 18, 13, 3, tzinfo=UTC)
+    assert parse_time("--to", "2026-12-18 14:03:00+01:00", NOW) == datetime(2026, 12, 18, 13, 3, tzinfo=UTC)
 
 
 def test_a_moment_without_a_zone_is_in_that_of_this_computer() -> None:
     expected = datetime(2026, 12, 17, 14, 3).astimezone(UTC)
-    assert moment_of("--to", "2026-12-17 14:03", NOW) == expected
+    assert parse_time("--to", "2026-12-17 14:03", NOW) == expected
 
 
 @pytest.mark.parametrize(("text", "words"), [("yesterday", "write it like"), ("2026-12-18 14:01Z", "in the future")])
 def test_what_is_no_moment_of_the_past_is_refused(text: str, words: str) -> None:
     with pytest.raises(KnownError, match=words):
-        moment_of("--to", text, NOW)
+        parse_time("--to", text, NOW)
 
 
 def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:

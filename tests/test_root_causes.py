@@ -14,17 +14,26 @@ from holdfast.design.load import load
 from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, User, key_of
 from holdfast.model.probes import Reading, State
-from holdfast.runner.log_excerpts import Word, last_words, was_stopped
+from holdfast.runner.log_excerpts import JournalLine, failure_reason, was_stopped
 from holdfast.runner.onhost import evidence
-from holdfast.runner.root_causes import Cause, Closed, barriers, causes_of, in_words, put_first, unit_cause, units_of
+from holdfast.runner.root_causes import (
+    BlockedConnection,
+    Cause,
+    blocked_connections,
+    causes_of,
+    in_words,
+    put_first,
+    unit_cause,
+    units_of,
+)
 
 NOW_S = 1_800_000_000.0
 
 
-def said(*texts: str, by: str = "engine") -> tuple[Word, ...]:
+def said(*texts: str, by: str = "engine") -> tuple[JournalLine, ...]:
     """Lines of a journal, a second apart; one that begins with ``systemd:`` is its."""
     return tuple(
-        Word(NOW_S + index, "systemd" if text.startswith("systemd:") else by, text.removeprefix("systemd:"))
+        JournalLine(NOW_S + index, "systemd" if text.startswith("systemd:") else by, text.removeprefix("systemd:"))
         for index, text in enumerate(texts)
     )
 
@@ -92,12 +101,12 @@ LOOP = [
     ],
 )
 def test_an_engines_own_words_are_those_that_say_why(lines: tuple[str, ...], words: str) -> None:
-    assert last_words(said(*lines)) == words
+    assert failure_reason(said(*lines)) == words
 
 
 def test_words_of_another_time_explain_nothing() -> None:
-    old = Word(NOW_S - 3600, "engine", "FATAL: disk on fire")
-    assert last_words([old, *said("I follow the leader")]) == ""
+    old = JournalLine(NOW_S - 3600, "engine", "FATAL: disk on fire")
+    assert failure_reason([old, *said("I follow the leader")]) == ""
 
 
 STOPPED = said(
@@ -134,7 +143,9 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
         ),
     ],
 )
-def test_a_unit_that_does_not_run_says_why(facts: dict[str, Any], words: tuple[Word, ...], what: str | None) -> None:
+def test_a_unit_that_does_not_run_says_why(
+    facts: dict[str, Any], words: tuple[JournalLine, ...], what: str | None
+) -> None:
     found = unit_cause("b", "x.service", {"InactiveEnterTimestamp": f"@{NOW_S:.0f}"} | facts, words)
     at = f"{datetime.fromtimestamp(NOW_S).astimezone():%H:%M:%S}"
     assert (found and found.what) == (what and what.format(at=at))
@@ -146,9 +157,9 @@ def test_a_unit_that_was_started_again_was_not_stopped() -> None:
 
 
 def test_closed_ports_are_told_in_one_sentence() -> None:
-    closed = [Closed(source, "b", port) for source in "ac" for port in (2379, 2380)]
+    closed = [BlockedConnection(source, "b", port) for source in "ac" for port in (2379, 2380)]
     assert in_words(closed) == ("b cannot be reached at 2379 and 2380 by a and c",)
-    assert in_words(Closed("a", target, 5432) for target in "bc") == ("a cannot reach b and c at 5432",)
+    assert in_words(BlockedConnection("a", target, 5432) for target in "bc") == ("a cannot reach b and c at 5432",)
     assert in_words([]) == ()
 
 
@@ -184,23 +195,25 @@ def test_a_closed_port_explains_who_listens_there_and_who_lives_by_it() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
     dcs = next(each for each in SHOP.of("etcd") if each.host == "b")
     (port, *_) = sorted(SHOP.declarations[dcs].listens)
-    closed = frozenset(Closed(source, "b", port) for source in "ac")
-    (found,) = barriers(SHOP, dcs, closed, well)
+    closed = frozenset(BlockedConnection(source, "b", port) for source in "ac")
+    (found,) = blocked_connections(SHOP, dcs, closed, well)
     assert found.what == f"b cannot be reached at {port} by a and c"
     assert "nft list ruleset on b" in found.remedy
     others = [each for each in SHOP.of("etcd") if each.host == "a"]
-    assert [barriers(SHOP, each, closed, well)[0].what for each in others] == [f"b cannot be reached at {port} by a"]
+    assert [blocked_connections(SHOP, each, closed, well)[0].what for each in others] == [
+        f"b cannot be reached at {port} by a"
+    ]
     stranger = next(each for each in SHOP.of("valkey") if each.host == "b")
-    assert barriers(SHOP, stranger, closed, well) == ()
+    assert blocked_connections(SHOP, stranger, closed, well) == ()
 
 
 def test_a_port_that_refuses_is_closed_only_while_its_service_runs() -> None:
     well = dict.fromkeys(SHOP.members, Reading(State.OK))
     cache = next(each for each in SHOP.of("valkey") if each.host == "b")
     (port, *_) = sorted(SHOP.declarations[cache].listens)
-    closed = [Closed("a", "b", port, refused=True)]
-    assert barriers(SHOP, cache, closed, well)
-    assert barriers(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()
+    closed = [BlockedConnection("a", "b", port, refused=True)]
+    assert blocked_connections(SHOP, cache, closed, well)
+    assert blocked_connections(SHOP, cache, closed, well | {cache: Reading(State.DOWN)}) == ()
 
 
 def told(member: Member, **more: Any) -> dict[str, Any]:

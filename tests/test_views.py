@@ -16,7 +16,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
 from holdfast.runner.plan import Change, Plan
-from holdfast.runner.runs import Past
+from holdfast.runner.runs import RunSummary
 from holdfast.views.page import Line, Page, columns, wrapped
 from holdfast.views.tables import explain_lines, findings_lines, history_lines, plan_lines, status_lines
 from holdfast.views.text import clean, counted, listed
@@ -190,8 +190,12 @@ def test_findings_name_cost_place_and_remedy() -> None:
 
 def test_history_ends_with_the_latest_run_and_names_one_that_was_cut_off() -> None:
     past = (
-        Past("x", "2026-01-02T03:04:05.678+00:00", "apply", "0123456789abcdef", "failed: b: full", "3f9c2a", "ann"),
-        Past("y", "2026-01-02T05:04:05.678+02:00", "restart", "0123456789abcdef", "", "07be11", "bob", "restart app"),
+        RunSummary(
+            "x", "2026-01-02T03:04:05.678+00:00", "apply", "0123456789abcdef", "failed: b: full", "3f9c2a", "ann"
+        ),
+        RunSummary(
+            "y", "2026-01-02T05:04:05.678+02:00", "restart", "0123456789abcdef", "", "07be11", "bob", "restart app"
+        ),
     )
     assert shown(history_lines(past)) == (
         "run     begun (UTC)          who  what         design        result\n"

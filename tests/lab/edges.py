@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.cli.lab import new_lab
 from holdfast.design.design import make_design
 from holdfast.design.load import load
-from holdfast.lab.host import attempt
+from holdfast.lab.computer import attempt
 from holdfast.lab.lab import Lab
 from lab.cluster import ROOT, LabCluster
 from lab.traces import traces

@@ -20,7 +20,7 @@ import pytest
 
 from holdfast.drills.faults.injector import Injector
 from holdfast.lab import slow_disk, slow_link
-from holdfast.lab.host import PRIVATE_MOUNTS, run
+from holdfast.lab.computer import PRIVATE_MOUNTS, run
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import link_name
 from holdfast.model.fault import HYPERVISOR

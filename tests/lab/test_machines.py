@@ -15,7 +15,7 @@ import asyncssh
 import pytest
 
 from holdfast.lab import disk, machine, network, processes
-from holdfast.lab.host import PRIVATE_MOUNTS, systemd_host
+from holdfast.lab.computer import PRIVATE_MOUNTS, systemd_host
 from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
 from holdfast.lab.plan import bridge_name, link_name, table_name
 from lab.measurements import Measured

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.components.rsync.build import PORT
 from holdfast.lab import partitions
-from holdfast.lab.host import run
+from holdfast.lab.computer import run
 from lab.cluster import LabCluster
 from lab.edges import machines, seconds_until
 from lab.measurements import Measured

@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S
 from holdfast.lab import partitions
-from holdfast.lab.host import run
+from holdfast.lab.computer import run
 from lab.cluster import LabCluster
 from lab.edges import APP, machines, seconds_until, visit
 from lab.measurements import Measured

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.lab import machine, partitions
-from holdfast.lab.host import attempt, run
+from holdfast.lab.computer import attempt, run
 from holdfast.lab.lab import Lab, MachinePlan
 from holdfast.lab.plan import bridge_name
 from holdfast.lab.router import ROUND_TRIP_S

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.components.nginx.relay import PORT
 from holdfast.lab import partitions
-from holdfast.lab.host import environment, run
+from holdfast.lab.computer import environment, run
 from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until, visit
 from lab.test_acme import PORTS, TRUSTED, authority, root_of

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.lab import freezer
-from holdfast.lab.host import PRIVATE_MOUNTS
+from holdfast.lab.computer import PRIVATE_MOUNTS
 from lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
 from lab.measurements import Measured
 

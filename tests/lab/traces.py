@@ -4,8 +4,8 @@ import subprocess
 from pathlib import Path
 
 from holdfast.lab import processes
+from holdfast.lab.computer import LABS
 from holdfast.lab.disk import in_use
-from holdfast.lab.host import LABS
 from holdfast.lab.lab import Lab
 from holdfast.lab.plan import bridge_name, delayed_link_name, link_name, relay_link_name, router_name, table_name
 from holdfast.lab.slow_link import carriers

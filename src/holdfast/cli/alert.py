@@ -11,7 +11,7 @@ def alert_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """Show the alerts that are in force, urgent ones first, each with what to do."""
-    cluster = cluster_of(file, open_design(file), without=without or ())
+    cluster = cluster_of(file, open_design(file), without=without)
     found = asyncio.run(cluster.alerts())
     data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [each.as_json() for each in found]}
     emit(output, data, alerts_lines(found))
@@ -19,6 +19,6 @@ def alert_list(
 
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:
     """Send a test alert to all receivers. It resolves after a minute."""
-    cluster = cluster_of(file, open_design(file), without=without or ())
+    cluster = cluster_of(file, open_design(file), without=without)
     host = asyncio.run(cluster.try_alerts())
     say(f"everybody who is told of alerts has taken it from {host}; that it is over comes within a minute")

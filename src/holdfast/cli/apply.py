@@ -18,6 +18,7 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.terminal import YesOption
+from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan, saved_plan
 
@@ -26,13 +27,13 @@ def apply(
     saved: Annotated[Path | None, typer.Argument(help="A plan saved by plan --out; applied without asking.")] = None,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
     take_over: TakeOverOption = False,
 ) -> None:
     """Bring the servers to the design, stage by stage behind health gates. A second run changes nothing."""
     design = open_design(file)
-    cluster = cluster_of(file, design, timeout_s, without or ())
+    cluster = cluster_of(file, design, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
     apply_plan(cluster, plan, yes or saved is not None, diffs=saved is None, take_over=take_over)
 

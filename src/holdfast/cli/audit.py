@@ -22,8 +22,6 @@ from holdfast.cli.common import (
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.errors import UnreachableError
-from holdfast.runner.fleet import connect_all
 from holdfast.runner.runs import RESULTS, past_runs, read_json, recorded
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 
@@ -43,7 +41,7 @@ def audit(
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
     design, former = open_design(file), _former(file)
-    cluster = cluster_of(file, design, without=without or ())
+    cluster = cluster_of(file, design, without=without)
     with recorded(file, "audit", design.digest) as run:
         found = compared(asyncio.run(_audit(cluster, lists)), former)
         run.write(RESULT, found.as_json())
@@ -55,15 +53,10 @@ def audit(
 
 
 async def _audit(cluster: Cluster, carried: Path | None) -> Audit:
-    fleet = await connect_all(cluster.design, cluster.connect, cluster.without)
-    try:
-        if not fleet.wires:
-            raise UnreachableError("\n".join(["no host answered:", *fleet.unreachable.values()]))
+    async with cluster.reachable() as fleet:
         say("looking at the servers from outside, from each other and from within: about a minute")
         lists = await newest_lists(cluster.file, carried)
         return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
-    finally:
-        await fleet.close()
 
 
 def _former(file: Path) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from holdfast.cli.common import (
 from holdfast.cli.terminal import Format, OutputOption, YesOption, complain, emit, say
 from holdfast.model.backup import Backups
 from holdfast.model.errors import Exit
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.operation import back_up, prove
 from holdfast.views.backups import backups_lines
@@ -28,14 +29,14 @@ def backup_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """List each backup repository, with the period that can be restored and the space used."""
-    _show(cluster_of(file, open_design(file), without=without or ()), output)
+    _show(cluster_of(file, open_design(file), without=without), output)
 
 
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or if there is no backup."""
-    found = _show(cluster_of(file, open_design(file), without=without or ()), output, thorough=True)
+    found = _show(cluster_of(file, open_design(file), without=without), output, thorough=True)
     sick = [each for each in found if each.problem]
     if sick or not found:
         complain("; ".join(f"{each.database} on {each.place}: {each.problem}" for each in sick) or "no backups")
@@ -52,17 +53,19 @@ def _show(cluster: Cluster, output: Format, thorough: bool = False) -> tuple[Bac
 def backup_run(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
     """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
     design = open_design(file)
-    cluster = without_standby(cluster_of(file, design, timeout_s, without or ()))
+    cluster = without_standby(cluster_of(file, design, timeout_s, without))
     show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without), yes)
     say("done. Next: holdfast backup list")
 
 
-def backup_prove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = 180.0) -> None:
+def backup_prove(
+    file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = gate.TIMEOUT_S
+) -> None:
     """Restore a backup beside production now, read every row, index and page of it, and remove it.
 
     This also happens by itself, once a week on each host that has a database.

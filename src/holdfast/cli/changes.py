@@ -20,7 +20,7 @@ def apply_plan(
     ``command``: the words that ask for it, and by which it goes on after an interruption.
     """
     spec = cluster.design.spec
-    refuse_silence(plan, "nothing was changed; --without leaves a host out")
+    require_all_hosts(plan, "nothing was changed; --without leaves a host out")
     show(plan_lines(plan, diffs))
     note_newer_source(cluster.file, spec)
     if spec.rotation:
@@ -49,7 +49,7 @@ def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
     perform(cluster, operation, yes)
 
 
-def refuse_silence(plan: Plan, therefore: str) -> None:
+def require_all_hosts(plan: Plan, therefore: str) -> None:
     """Raise UnreachableError when a host did not answer: what it needs is not in the plan."""
     if plan.unreachable:
         raise UnreachableError("\n".join([*plan.unreachable.values(), therefore]))

@@ -18,6 +18,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.parts import PICTURE
 from holdfast.model.recipe import contents
 from holdfast.model.spec import Host, Source, Spec
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.releases import Releases
@@ -113,9 +114,11 @@ def open_design(file: Path) -> Design:
         raise BindError(f"{file}: {error}; is a layer missing?") from error
 
 
-def cluster_of(file: Path, design: Design, timeout_s: float = 180.0, without: Sequence[str] = ()) -> Cluster:
+def cluster_of(
+    file: Path, design: Design, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None
+) -> Cluster:
     """Return the cluster of a file. Raises VaultError, and UsageError for unknown hosts or when none is left."""
-    known = {host.name for host in design.spec.hosts}
+    known, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
     layout = read_layout(vault.path.parent) if without else None
     former = layout.names if layout else set()
@@ -152,7 +155,7 @@ def without_standby(cluster: Cluster) -> Cluster:
     return replace(cluster, without=cluster.without | standby) if standby else cluster
 
 
-async def stay(wire: Wire) -> None:
+async def keep_open(wire: Wire) -> None:
     """Keep a way open for others until the connection is lost, or Ctrl-C."""
     while not (await wire.run(("true",))).exit_code:
         await asyncio.sleep(10)
@@ -182,7 +185,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     return Address(host, spec.host(host).address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
 
 
-def moment_of(option: str, text: str, now: datetime) -> datetime:
+def parse_time(option: str, text: str, now: datetime) -> datetime:
     """Return a moment that a person wrote in ISO 8601, in UTC. Without a zone it is meant in that of ``now``."""
     try:
         found = datetime.fromisoformat(text)

@@ -4,7 +4,7 @@ import asyncio
 import webbrowser
 from collections.abc import Mapping
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, connect, open_design, stay
+from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, connect, keep_open, open_design
 from holdfast.cli.terminal import say
 from holdfast.model.console import WebConsole
 from holdfast.runner.authority import now
@@ -44,4 +44,4 @@ async def _stay(wire: Wire, host: str, page: WebConsole) -> None:
     url = f"http://127.0.0.1:{await wire.forward(page.port)}/"
     say(f"{url} shows the page of {host}, until Ctrl-C")
     webbrowser.open(url)
-    await stay(wire)
+    await keep_open(wire)

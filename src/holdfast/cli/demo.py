@@ -5,7 +5,6 @@ import shutil
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
@@ -13,6 +12,7 @@ from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
+    TimeoutOption,
     authority_file,
     cluster_of,
     open_design,
@@ -26,8 +26,9 @@ from holdfast.design.design import Design
 from holdfast.drills.clients.base import CustomerPace
 from holdfast.drills.drill import DrillError, run_drill
 from holdfast.drills.priority import going_first
-from holdfast.lab.host import require_lab
+from holdfast.lab.computer import require_lab
 from holdfast.model.errors import Exit
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import measuring
@@ -44,7 +45,7 @@ LAST_DRILL = "leader-crash"
 def demo(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
-    timeout_s: Annotated[float, typer.Option("--timeout", min=1, help="Seconds a member may take.")] = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
 ) -> None:
     """Make the lab, apply the cluster, cut the leader's power while clients shop, and count what they lost.
 

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from rich.console import Group
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, moment_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design, parse_time
 from holdfast.cli.terminal import Format, OutputOption, emit
 from holdfast.design.cluster_status import HEALTHY
 from holdfast.model.logs import LogQuery
@@ -33,9 +33,9 @@ def diagnose(
     tells the last, or the one nearest to --at; with --at it tells nothing else.
     """
     design, now = open_design(file), datetime.now().astimezone()
-    moment = moment_of("--at", at, now) if at else None
+    moment = parse_time("--at", at, now) if at else None
     since, until = (moment - BEFORE, moment + AFTER) if moment else (now - RECENT, None)
-    cluster = cluster_of(file, design, without=without or ())
+    cluster = cluster_of(file, design, without=without)
     now_wrong = None if moment else asyncio.run(cluster.status(thorough=True))
     data = {"schema_version": 1} | ({"now": now_wrong.as_json()} if now_wrong else {})
     pages = [present_lines(now_wrong)] if now_wrong else []

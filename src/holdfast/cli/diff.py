@@ -17,7 +17,7 @@ def diff(
     without: WithoutOption = None,
 ) -> None:
     """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
-    whole = asyncio.run(cluster_of(file, open_design(file), without=without or ()).plan())
+    whole = asyncio.run(cluster_of(file, open_design(file), without=without).plan())
     drift = Plan(whole.cluster, whole.digest, tuple(c for c in whole.changes if c.drift), (), whole.unreachable)
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
     if whole.unreachable:

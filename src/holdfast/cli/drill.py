@@ -6,7 +6,7 @@ import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.drill_suite import SeedOption, agree, chosen_seed, play, scenario_named
+from holdfast.cli.drill_suite import SeedOption, chosen_seed, confirm_by_name, play, scenario_named
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit
 from holdfast.design.design import plain
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
@@ -38,5 +38,5 @@ def drill_run(
     design = open_design(file)
     scenario = scenario_named(design, name)
     environment = environment_of(file, design)
-    agree(environment, yes)
+    confirm_by_name(environment, yes)
     raise typer.Exit(play(file, environment, scenario, chosen_seed(seed), output))

@@ -22,14 +22,14 @@ from holdfast.model.parts import Effect, File
 from holdfast.model.recipe import contents, release_name
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import GateError, RunError
+from holdfast.runner.gate import RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S
 from holdfast.runner.operation import switchover_of
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import in_charge, keepers, switch
 
-GATE_S, SITE_GATE_S = 60.0, 120.0
 # What does not start will not start later either.
-BAD_GATE_S = 15.0
+BAD_RELEASE_TIMEOUT_S = 15.0
 NOTE = "holdfast-drill.txt"
 LIKE_BEFORE = "Made by a drill: the live version and this note.\n"
 CUT_OFF = "Made by a drill: a build that was cut off. The application is not in it.\n"
@@ -52,7 +52,7 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
         found[APPLY] = Maintenance(application.apply, application.mend)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
-            trip = _RoundTrip(cluster_of(file, design, SITE_GATE_S), lost=name == SITE_FAILOVER)
+            trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
             found[name] = Maintenance(trip.there, trip.back)
     return found
 
@@ -93,16 +93,16 @@ class _Application:
     async def release(self, under_way: UnderWay) -> str:
         """Release the live version with a note in it: another version by its digest, the same application."""
         await self._must_be_in_force()
-        await self._bring(self._version(self._noted), GATE_S, "release", under_way)
+        await self._bring(self._version(self._noted), RESTART_TIMEOUT_S, "release", under_way)
         return "the same application, released once more"
 
     async def release_badly(self, under_way: UnderWay) -> str:
         """Release a version without the application in it. Raises RunError when it is not refused."""
         await self._must_be_in_force()
         try:
-            await self._bring(self._version(_cut_off), BAD_GATE_S, "release", under_way)
+            await self._bring(self._version(_cut_off), BAD_RELEASE_TIMEOUT_S, "release", under_way)
         except GateError as error:
-            await self._bring(self.design, GATE_S, "rollback")
+            await self._bring(self.design, RESTART_TIMEOUT_S, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
         raise RunError("a version without the application became healthy: its health check tells nothing")
 
@@ -118,12 +118,12 @@ class _Application:
                 await wire.close()
             if done.exit_code:
                 raise RunError(f"{host}: {path} could not be changed: {done.stderr.strip()}")
-        await self._bring(self.design, GATE_S, "apply", under_way)
+        await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
         return f"a changed file on {', '.join(self.files())} was mended"
 
     async def mend(self) -> None:
         """Bring the design of the file back into force and forget what was released in between. Raises RunError."""
-        await self._bring(self.design, GATE_S, "apply")
+        await self._bring(self.design, RESTART_TIMEOUT_S, "apply")
         Releases.beside(self.file).drop_others()
 
     def files(self) -> dict[str, str]:
@@ -138,7 +138,7 @@ class _Application:
         }
 
     async def _must_be_in_force(self) -> None:
-        plan = await self._plan(self.design, GATE_S)
+        plan = await self._plan(self.design, RESTART_TIMEOUT_S)
         if not plan.empty:
             raise RunError("there are other changes to make first: holdfast apply")
 

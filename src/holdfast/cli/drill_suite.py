@@ -70,7 +70,7 @@ def scenario_named(design: Design, name: str) -> Scenario:
     return known[name]
 
 
-def agree(environment: Environment, yes: bool, what: str = "This breaks the running cluster") -> None:
+def confirm_by_name(environment: Environment, yes: bool, what: str = "This breaks the running cluster") -> None:
     """On real servers the name of the cluster must be typed: what follows hurts those who use it."""
     if yes or environment.hypervisor is not None:
         return

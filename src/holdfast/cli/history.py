@@ -13,9 +13,8 @@ from holdfast.model.errors import UsageError
 from holdfast.runner import state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import connect_all
 from holdfast.runner.plan import saved_plan
-from holdfast.runner.runs import Past, past_runs, read_json
+from holdfast.runner.runs import RunSummary, past_runs, read_json
 from holdfast.views.tables import history_lines, plan_lines
 
 
@@ -40,16 +39,14 @@ def history(
 
 
 async def _catch_up(cluster: Cluster) -> None:
-    fleet = await connect_all(cluster.design, cluster.connect)
-    try:
-        await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
-    except RunError as error:
-        say(f"runs of other operators may be missing: {error}")
-    finally:
-        await fleet.close()
+    async with cluster.connected() as fleet:
+        try:
+            await state.pull_runs(fleet, cluster.vault.recovery_key, cluster.vault.path.parent)
+        except RunError as error:
+            say(f"runs of other operators may be missing: {error}")
 
 
-def _show_run(run: Past, output: Format) -> None:
+def _show_run(run: RunSummary, output: Format) -> None:
     plan = read_json(Path(run.folder) / "plan.json")
     emit(output, {"schema_version": 1, "run": plain(run), "plan": plan or None}, history_lines((run,)))
     if plan and output is Format.TEXT:

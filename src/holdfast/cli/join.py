@@ -15,7 +15,7 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of
 from holdfast.cli.terminal import say
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
-from holdfast.runner.state import KEY_VARIABLE, WrongKeyError, take
+from holdfast.runner.state import KEY_VARIABLE, WrongKeyError, pull_from_folder
 from holdfast.runner.vault import Vault
 from holdfast.wire.ssh import KnownKeys
 
@@ -42,7 +42,9 @@ def join(
     problem = "the recovery key is missing"
     for key in _keys(cluster.vault):
         try:
-            found = asyncio.run(take(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key))
+            found = asyncio.run(
+                pull_from_folder(copy, key, cluster.vault.path.parent) if copy else cluster.pull_state(key)
+            )
         except WrongKeyError as error:
             problem = str(error)
         else:

@@ -21,7 +21,7 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.drill_environment import environment_of, experiment
-from holdfast.cli.drill_suite import agree
+from holdfast.cli.drill_suite import confirm_by_name
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, say
 from holdfast.design.design import Design, plain
 from holdfast.drills.clients.base import LoadError
@@ -72,7 +72,7 @@ def load(
     design = open_design(file)
     visited = _visited(file, design, app)
     environment = environment_of(file, design)
-    agree(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
+    confirm_by_name(environment, yes, "This slows the running cluster down for its visitors for a minute or more")
     # Who holds a rate may see the floating address move, and then needs new connections.
     door = visited.door if rate_per_s else replace(visited.door, connections=CONNECTIONS, renewal_s=math.inf)
     visitors = Visitors(door, tuple(page or (visited.page,)), within_s)

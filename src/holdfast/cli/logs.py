@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, LongFileOption, WithoutOption, cluster_of, moment_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, LongFileOption, WithoutOption, cluster_of, open_design, parse_time
 from holdfast.cli.terminal import Format, OutputOption, emit, show
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
@@ -54,7 +54,7 @@ def logs(
         until=_moment("--until", until, now),
         most=lines,
     )
-    cluster = cluster_of(file, design, without=without or ())
+    cluster = cluster_of(file, design, without=without)
     if follow:
         asyncio.run(_follow(cluster, query, output))
         return
@@ -91,4 +91,4 @@ def _moment(option: str, text: str, now: datetime) -> datetime | None:
         return None
     if ago := re.fullmatch(r"(\d+)([smhdw])", text):
         return now - timedelta(**{UNITS_OF_TIME[ago[2]]: int(ago[1])})
-    return moment_of(option, text, now)
+    return parse_time(option, text, now)

@@ -24,7 +24,7 @@ from holdfast.runner import patching
 from holdfast.runner.agent import AskError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import connect_all, each_host, observe
+from holdfast.runner.fleet import each_host, observe
 from holdfast.runner.operation import Operation, Patch
 from holdfast.runner.plan import redacted
 from holdfast.views.tables import step_lines
@@ -113,8 +113,7 @@ async def _plan(
 
     await _let_finish(cluster, order.back)
     say("asking the hosts about their packages")
-    fleet = await connect_all(cluster.design, cluster.connect)
-    try:
+    async with cluster.connected() as fleet:
         if fleet.unreachable:
             raise UnreachableError("\n".join([*fleet.unreachable.values(), _ALL_HOSTS]))
         pending, failures = await each_host(fleet, ask)
@@ -123,8 +122,6 @@ async def _plan(
         if unknown := [name for name in names if all(name in each.absent for each in pending.values())]:
             raise UsageError(f"no host has a package called {', '.join(unknown)}; nothing was changed")
         return patching.steps(cluster.design, pending, await observe(cluster.design, fleet), order)
-    finally:
-        await fleet.close()
 
 
 async def _let_finish(cluster: Cluster, back: bool) -> None:
@@ -135,14 +132,11 @@ async def _let_finish(cluster: Cluster, back: bool) -> None:
         cluster.tell(replace(event, text=redacted(event.text, hidden)))
 
     # Without the lock: scheduled turns would wait for it.
-    fleet = await connect_all(cluster.design, cluster.connect)
-    try:
+    async with cluster.connected() as fleet:
         hosts = await patching.at_work(fleet)
         if hosts:
             say(f"patching is under way on {', '.join(hosts)}: following it first")
         failures = await asyncio.gather(*(patching.follow(fleet, host, cluster.connect, tell) for host in hosts))
-    finally:
-        await fleet.close()
     if any(failures) and not back:
         raise RunError(redacted("\n".join(filter(None, failures)), hidden))
 

@@ -26,7 +26,7 @@ def plan(
 ) -> None:
     """Show what apply would change, with the effect of each change. Exit code 3 when a host does not answer."""
     design = open_design(file)
-    found = asyncio.run(cluster_of(file, design, without=without or ()).plan())
+    found = asyncio.run(cluster_of(file, design, without=without).plan())
     emit(output, found.as_json(), plan_lines(found, diffs, verbose))
     note_newer_source(file, design.spec)
     if found.unreachable:

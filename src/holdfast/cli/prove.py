@@ -11,8 +11,8 @@ from holdfast.cli.drill_suite import (
     HEALED,
     SeedOption,
     Suite,
-    agree,
     chosen_seed,
+    confirm_by_name,
     exit_code,
     run_drills,
     scenario_named,
@@ -39,7 +39,7 @@ def prove(
         each for each in scenarios(design) if full or each.fast
     )
     environment = environment_of(file, design)
-    agree(environment, yes)
+    confirm_by_name(environment, yes)
     lacking = {each.name: why for each in wanted if (why := obstacle(each, environment))}
     missing = (
         *unsupported(design),

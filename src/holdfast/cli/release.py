@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import refuse_silence
+from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -24,6 +24,7 @@ from holdfast.design.load import load, release_of
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.parts import Effect
 from holdfast.model.spec import Source, Spec
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan
@@ -39,7 +40,7 @@ def release(
     name: NameArgument = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 60.0,
+    timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
     """Deploy the application's source directory, host by host behind health gates.
 
@@ -57,7 +58,10 @@ def release(
 
 
 def release_rollback(
-    name: NameArgument = "", file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = 60.0
+    name: NameArgument = "",
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+    timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
     """Roll back to the previous release."""
     spec = load(file)
@@ -92,7 +96,7 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
     releases = Releases.beside(cluster.file)
     before = releases.line(layer)
     plan = asyncio.run(cluster.plan())
-    refuse_silence(plan, "nothing was released")
+    require_all_hosts(plan, "nothing was released")
     _refuse_more_than_release(cluster, layer, plan)
 
     def choose() -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from holdfast.cli.changes import refuse_silence
+from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.runner.errors import RunError
@@ -15,9 +15,9 @@ def remove(file: FileOption = CLUSTER_FILE, yes: YesOption = False, without: Wit
     Databases, uploads and backups stay on the disks; the command says where. Packages and users stay too.
     """
     design = open_design(file)
-    cluster = cluster_of(file, design, without=without or ())
+    cluster = cluster_of(file, design, without=without)
     plan = asyncio.run(cluster.plan())
-    refuse_silence(plan, "nothing was removed; --without leaves a host out")
+    require_all_hosts(plan, "nothing was removed; --without leaves a host out")
     if plan.moves:
         raise RunError(f"{file} has other hosts than the cluster: apply it or undo the edit; nothing was removed")
     show(removal_lines(design, cluster.without))

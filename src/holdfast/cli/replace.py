@@ -19,6 +19,7 @@ from holdfast.cli.terminal import YesOption, confirm, say
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.transition import forget_layout
@@ -35,7 +36,7 @@ def replace(
     ] = None,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
     take_over: TakeOverOption = False,
 ) -> None:
     """Replace dead servers with new, empty ones. Run it again if it was interrupted.
@@ -55,7 +56,7 @@ def replace(
         origin = "their members join the others anew, and data is copied from those"
     for host in hosts:
         where = address_of(file, design.spec, host)
-        get_to_know(where, asyncio.run(shown_key(where)), host_key or [], yes)
+        accept_host_key(where, asyncio.run(shown_key(where)), host_key or [], yes)
         say(f"{host} gets {', '.join(member.component for member in design.on(host))}")
     say(origin)
     cluster = cluster_of(file, design, timeout_s)
@@ -89,7 +90,7 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
         raise RunError("this folder does not know the key of the backups: holdfast join gets it")
 
 
-def get_to_know(where: Address, key: HostKey, expected: list[str], yes: bool) -> None:
+def accept_host_key(where: Address, key: HostKey, expected: list[str], yes: bool) -> None:
     """Accept the machine's SSH host key when it is an expected one, or when the person at the terminal says so."""
     if expected and key.fingerprint not in expected:
         shown = " or ".join(expected)

@@ -8,6 +8,7 @@ from holdfast.cli.changes import show_and_perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, WithoutOption, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, say
 from holdfast.model.errors import UsageError
+from holdfast.runner import gate
 from holdfast.runner.operation import Operation, Restart
 
 
@@ -15,7 +16,7 @@ def restart(
     layer: Annotated[str, typer.Argument(help="What is restarted: app, database, the name of any layer.")] = "app",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 60.0,
+    timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
     """Restart the members of a layer, one after the other, each when the one before is healthy."""
@@ -23,6 +24,6 @@ def restart(
     component = design.serving(layer)
     if not component:
         raise UsageError(f"{file} has no layer {layer}; it has {', '.join(design.spec.layers)}")
-    cluster = cluster_of(file, design, timeout_s, without or ())
+    cluster = cluster_of(file, design, timeout_s, without)
     show_and_perform(cluster, Operation(f"restart {layer}", (Restart(component),)), yes)
     say("restarted. Next: holdfast status")

@@ -16,11 +16,11 @@ from holdfast.cli.common import (
     WithoutOption,
     address_of,
     cluster_of,
-    moment_of,
     open_design,
+    parse_time,
     without_standby,
 )
-from holdfast.cli.restore_releases import KEEP, fits_of
+from holdfast.cli.restore_releases import KEEP, release_steps
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
 from holdfast.model.backup import Backups
@@ -30,9 +30,18 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Reading
 from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, Moment
 from holdfast.model.task import Task
+from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.operation import NO_BACKUPS, Fit, Operation, files_back, give_back, open_copy, restoration
+from holdfast.runner.operation import (
+    NO_BACKUPS,
+    MatchRelease,
+    Operation,
+    files_back,
+    give_back,
+    open_copy,
+    restoration,
+)
 from holdfast.views.tables import step_lines
 from holdfast.wire.base import Address
 
@@ -73,7 +82,7 @@ def restore(
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
     """Bring a whole database cluster back to an earlier moment. Run it again when it was interrupted.
@@ -85,7 +94,7 @@ def restore(
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     design = open_design(file)
-    cluster = without_standby(cluster_of(file, design, timeout_s, without or ()))
+    cluster = without_standby(cluster_of(file, design, timeout_s, without))
     if files := files_back(design, layer, wanted, missing, datetime.now(UTC), cluster.without):
         if beside or table or database or wanted == BEFORE_DROP:
             raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
@@ -123,10 +132,10 @@ def _bring_data_back(
         command, (database, table) = shlex.join((*asked, *options)), part
         what = (database, table) if table else (database,)
         # Data that are there stay as they are, and know their release. Those of a database that was gone may not.
-        fits = () if table else fits_of(cluster, engine, None, keep_release)
+        fits = () if table else release_steps(cluster, engine, None, keep_release)
         _give_back(cluster, engine, command, moments[-1], what, readings, fits, yes)
         return
-    fits = fits_of(cluster, engine, moments[-1].at, keep_release)
+    fits = release_steps(cluster, engine, moments[-1].at, keep_release)
     moment, operation = restoration(design, engine, shlex.join(asked), moments, readings, cluster.without, fits)
     if guarantees := design.components[engine].rules.guarantees:
         given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
@@ -146,7 +155,7 @@ def _bring_files_back(
     cluster: Cluster, command: str, files: tuple[Task, ...], layer: str, wanted: str, keep_release: bool, yes: bool
 ) -> None:
     at = None if wanted in (LATEST, UNDO) else datetime.fromisoformat(wanted)
-    fits = fits_of(cluster, cluster.design.serving(layer), at, keep_release)
+    fits = release_steps(cluster, cluster.design.serving(layer), at, keep_release)
     show_and_perform(cluster, Operation(command, (*files, *fits)), yes)
     say(f"done. The way back to the files before: holdfast restore --layer {layer} --undo")
 
@@ -170,7 +179,7 @@ def _give_back(
     moment: Moment,
     part: tuple[str, ...],
     readings: Mapping[Member, Reading],
-    fits: tuple[Fit, ...],
+    fits: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
     _refuse_unfinished(moment)
@@ -199,7 +208,7 @@ def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime)
         raise UsageError("say which moment: one of --to '2026-12-18 14:03:00', --before-drop, --latest and --undo")
     if given:
         return given[0], (f"--{given[0]}",)
-    moment = moment_of("--to", to, now).isoformat()
+    moment = parse_time("--to", to, now).isoformat()
     return moment, ("--to", moment)
 
 

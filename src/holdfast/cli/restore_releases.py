@@ -7,19 +7,21 @@ from datetime import datetime
 
 from holdfast.design.design import Design, make_design
 from holdfast.runner.cluster import Cluster
-from holdfast.runner.operation import Fit
+from holdfast.runner.operation import MatchRelease
 from holdfast.runner.releases import Releases
 
 KEEP = "--keep-release"
 
 
-def fits_of(cluster: Cluster, data: str, at: datetime | None, keep: bool) -> tuple[Fit, ...]:
+def release_steps(cluster: Cluster, data: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
     """Return how each application comes to fit its data, which a component keeps and which go back to a moment.
 
     ``at``: None for the newest there is. ``keep``: the live release stays, and prepares the data anew.
     """
     return tuple(
-        Fit(component, release, _way_back(cluster, layer, keep), _consequence(cluster, component, layer, at, keep))
+        MatchRelease(
+            component, release, _way_back(cluster, layer, keep), _consequence(cluster, component, layer, at, keep)
+        )
         for component, layer in _applications(cluster.design, data)
         if (release := cluster.design.spec.sources[layer].digest)
     )

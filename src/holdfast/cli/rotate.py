@@ -8,14 +8,14 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import refuse_silence
+from holdfast.cli.changes import require_all_hosts
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.design import Design
 from holdfast.host.certificates import LIFETIME, RENEW_BEFORE
 from holdfast.model.errors import UsageError
 from holdfast.model.rotation import Phase
-from holdfast.runner import rotation
+from holdfast.runner import gate, rotation
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
@@ -30,7 +30,7 @@ def rotate(
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 180.0,
+    timeout_s: TimeoutOption = gate.TIMEOUT_S,
 ) -> None:
     """Replace the generated passwords, all certificates, their CAs and the recovery key while the cluster serves.
 
@@ -46,7 +46,9 @@ def rotate(
             "say --keep-recovery-key, or unset the variable if this is your own computer"
         )
     rest = asyncio.run(cluster.plan())
-    refuse_silence(rest, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it")
+    require_all_hosts(
+        rest, "nothing was changed: a host that missed a rotation could not rejoin. Start or replace it"
+    )
     if not rest.empty:
         if begins:
             raise RunError(f"the servers differ from {file}: run holdfast apply first; nothing was changed")

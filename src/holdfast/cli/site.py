@@ -12,6 +12,7 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster
 from holdfast.cli.terminal import YesOption, say
 from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.model.errors import UsageError
+from holdfast.runner import gate
 from holdfast.runner.site_switch import keepers, switch
 
 
@@ -20,7 +21,7 @@ def site_switch(
     lost: Annotated[str, typer.Option("--lost", help="The other site, if it is off: do not wait for its data.")] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 120.0,
+    timeout_s: TimeoutOption = gate.SITE_SWITCH_TIMEOUT_S,
 ) -> None:
     """Put a site in charge. Without --lost, the databases lose nothing. The way back is the same command."""
     design = open_design(file)

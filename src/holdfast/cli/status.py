@@ -31,7 +31,7 @@ def status(
     without: WithoutOption = None,
 ) -> None:
     """Show the state of every member. Exit code 0 healthy, 3 degraded or down, 4 unsafe, 5 unknown."""
-    cluster = cluster_of(file, open_design(file), without=without or ())
+    cluster = cluster_of(file, open_design(file), without=without)
     if watch:
         _watch(cluster, output)
     found = asyncio.run(cluster.status())

@@ -9,6 +9,7 @@ from holdfast.cli.changes import perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design, site_in_charge
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
+from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles
 from holdfast.runner.operation import switchover_of
@@ -20,7 +21,7 @@ def switchover(
     layer: Annotated[str, typer.Option("--layer", help="The layer whose leader moves.")] = "database",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
-    timeout_s: TimeoutOption = 60.0,
+    timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
     """Move the leading role to another host in a planned way."""
     design = open_design(file)

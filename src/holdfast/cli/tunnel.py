@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, open_design, stay
+from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, keep_open, open_design
 from holdfast.cli.remote_command import as_application
 from holdfast.cli.terminal import out, say
 from holdfast.model.errors import UsageError
@@ -67,5 +67,5 @@ async def _use(wire: Wire, url: str, variable: str, command: list[str]) -> int:
         return await process.wait()
     out.print(url, markup=False, highlight=False, soft_wrap=True)
     say("good until Ctrl-C")
-    await stay(wire)
+    await keep_open(wire)
     return 0

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.lab.host import LABS, program, run
+from holdfast.lab.computer import LABS, program, run
 from holdfast.lab.plan import LabError
 
 # The file has holes: it takes what the machine has written.

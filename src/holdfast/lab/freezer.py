@@ -3,23 +3,15 @@
 ``freeze``, ``thaw``, or ``show``, which prints the kernel's own word for it (``frozen 1``).
 """
 
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.lab.host import PRIVATE_MOUNTS, attempt, run, systemd_host
-from holdfast.lab.plan import LabError
+from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS, attempt, run, run_main, systemd_host
 from holdfast.lab.processes import directory, running
 
-# In a mount namespace of its own: on some computers the hierarchy is mounted elsewhere, or not at all.
-MOUNT = """
-set -eu
-while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
-mount -t cgroup2 cgroup2 /sys/fs/cgroup
-"""
 # Arguments: the control group, 1 to freeze or 0 to thaw or nothing to look. Prints what the kernel says of it, once
 # it is so: 5 s at most. A group that is gone has nothing frozen.
-FREEZE = f"""{MOUNT}
+FREEZE = f"""{MOUNT_CGROUPS}
 cd "/sys/fs/cgroup/$1" 2>/dev/null || exit 0
 if [ -n "$2" ]; then
   echo "$2" >cgroup.freeze
@@ -38,16 +30,11 @@ VALUES = {"freeze": "1", "thaw": "0", "show": ""}
 PARTS = ("supervisor", "payload")
 
 
-def argv(verb: str, lab: str, host: str) -> tuple[str, ...]:
-    """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.freezer", verb, lab, host)
-
-
 def obstacle() -> str:
     """Why machines cannot be frozen here, "" when they can."""
     if "cgroup2" not in Path("/proc/filesystems").read_text().split():
         return "the kernel of this computer has no cgroup v2"
-    tried = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT])
+    tried = attempt([*PRIVATE_MOUNTS, "sh", "-c", MOUNT_CGROUPS])
     return "" if tried.returncode == 0 else f"cgroup v2 cannot be mounted: {tried.stderr.strip()}"
 
 
@@ -93,7 +80,4 @@ def main(arguments: Sequence[str]) -> str:
 
 
 if __name__ == "__main__":
-    try:
-        print(main(sys.argv[1:]), end="")
-    except LabError as error:
-        sys.exit(str(error))
+    run_main(main)

@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Sequence
 
-from holdfast.lab import disk, freezer, partitions, power, power_on, slow_disk, slow_link
-from holdfast.lab.host import attempt, lab_obstacle
+from holdfast.lab import disk, freezer, partitions, power_on, slow_disk, slow_link
+from holdfast.lab.computer import attempt, lab_obstacle, module_argv
 from holdfast.lab.partitions import Cut
-from holdfast.lab.plan import LabError, LabPlan
+from holdfast.lab.plan import LabPlan, machine_of
 from holdfast.lab.processes import directory
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
@@ -30,10 +30,10 @@ class LabHypervisor:
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of machines at the same moment; healing gives it back and waits until they answer SSH."""
         for host in hosts:
-            self._known(host)
+            machine_of(self.plan, host)
         name, who = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
-        shown = Evidence(power.argv("show", name, *hosts), _said("off", f"{who} no process and no cable"))
-        return _injection(power.argv("off", name, *hosts), power_on.argv(self.plan, *hosts), shown)
+        shown = Evidence(module_argv("power", "show", name, *hosts), _said("off", f"{who} no process and no cable"))
+        return _injection(module_argv("power", "off", name, *hosts), power_on.argv(self.plan, *hosts), shown)
 
     def freeze(self, host: str) -> Injection:
         """Stop a machine as if its virtual machine were paused; healing lets it go on.
@@ -43,12 +43,12 @@ class LabHypervisor:
         """
         name, silence = self.plan.name, partitions.silence(self.plan, host)
         shown = Evidence(
-            freezer.argv("show", name, host), _said(freezer.FROZEN, f"all processes of {host} are frozen")
+            module_argv("freezer", "show", name, host), _said(freezer.FROZEN, f"all processes of {host} are frozen")
         )
         return Injection(
             HYPERVISOR,
-            (silence.inject, freezer.argv("freeze", name, host)),
-            (silence.heal, freezer.argv("thaw", name, host)),
+            (silence.inject, module_argv("freezer", "freeze", name, host)),
+            (silence.heal, module_argv("freezer", "thaw", name, host)),
             (shown,),
         )
 
@@ -72,7 +72,7 @@ class LabHypervisor:
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``."""
-        self._known(host)
+        machine_of(self.plan, host)
         name = self.plan.name
         shown = Evidence(slow_link.argv("show", name, host), _delayed)
         inject = slow_link.argv("start", name, host, delay_ms, jitter_ms)
@@ -80,14 +80,14 @@ class LabHypervisor:
 
     def slow_disk(self, host: str) -> Injection:
         """Let few writes a second reach a machine's disk; reading is as quick as before."""
-        self._known(host)
+        machine_of(self.plan, host)
         name = self.plan.name
-        shown = Evidence(slow_disk.argv("show", name, host), lambda output: _slow(output, host), timeout_s=20.0)
-        return _injection(slow_disk.argv("slow", name, host), slow_disk.argv("free", name, host), shown)
-
-    def _known(self, host: str) -> None:
-        if host not in [one.name for one in self.plan.machines]:
-            raise LabError(f"no machine {host!r} in lab {self.plan.name}")
+        shown = Evidence(
+            module_argv("slow_disk", "show", name, host), lambda output: _slow(output, host), timeout_s=20.0
+        )
+        return _injection(
+            module_argv("slow_disk", "slow", name, host), module_argv("slow_disk", "free", name, host), shown
+        )
 
 
 def _injection(inject: tuple[str, ...], heal: tuple[str, ...], shown: Evidence) -> Injection:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.lab.host import IMAGES, Say, environment, held, locked
+from holdfast.lab.computer import IMAGES, Say, environment, held, locked
 from holdfast.lab.plan import IMAGE_NAME_LENGTH, LabError, LabPlan
 
 SUITE = "trixie"

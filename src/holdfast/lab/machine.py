@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from holdfast.lab import disk, image, network
-from holdfast.lab.host import LABS, PRIVATE_MOUNTS, detach, run, systemd_host
+from holdfast.lab.computer import LABS, PRIVATE_MOUNTS, detach, run, systemd_host
 from holdfast.lab.plan import (
     LabError,
     LabPlan,

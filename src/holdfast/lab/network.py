@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.lab import router
-from holdfast.lab.host import LABS, STATE, Say, attempt, locked, program, run
+from holdfast.lab.computer import LABS, LINKS, STATE, Say, attempt, locked, program, run
 from holdfast.lab.owner import folder_of
 from holdfast.lab.plan import (
     LabError,
@@ -56,7 +56,7 @@ def unplug(names: Sequence[str]) -> None:
 
 def remove_link(name: str) -> None:
     """Delete a network interface if it is there."""
-    if Path("/sys/class/net", name).exists():
+    if LINKS.joinpath(name).exists():
         attempt(["ip", "link", "delete", name])
 
 
@@ -92,7 +92,7 @@ def _owner(interface: str) -> str:
 
 def _ensure_bridge(plan: LabPlan) -> None:
     bridge = bridge_name(plan.name)
-    if not Path("/sys/class/net", bridge).exists():
+    if not LINKS.joinpath(bridge).exists():
         run(["ip", "link", "add", bridge, "address", bridge_mac(plan.name), "type", "bridge"])
     run(["ip", "link", "set", bridge, "mtu", str(uplink_mtu()), "up"])
     for network in networks(plan):
@@ -102,7 +102,7 @@ def _ensure_bridge(plan: LabPlan) -> None:
 def uplink_mtu() -> int:
     """The MTU of the way out in bytes: a larger one in the machines would lose big packets."""
     routes = json.loads(run(["ip", "-json", "-4", "route", "show", "default"]))
-    mtus = [int(Path("/sys/class/net", route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
+    mtus = [int(LINKS.joinpath(route["dev"], "mtu").read_text()) for route in routes if "dev" in route]
     return min([DEFAULT_MTU, *mtus])
 
 

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from holdfast.lab.host import LABS
+from holdfast.lab.computer import LABS
 from holdfast.lab.plan import short_hash
 
 # The key of a lab's note, `lab.json`, that holds the folder.

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 
-from holdfast.lab.host import attempt, run
+from holdfast.lab.computer import attempt, run
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
@@ -13,6 +13,7 @@ from holdfast.lab.plan import (
     delayed_link_name,
     gateway,
     link_name,
+    machine_of,
     network_of,
     short_hash,
 )
@@ -123,11 +124,11 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
 
 def _dropped(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
-        one, other = _machine(plan, source), _machine(plan, target)
+        one, other = machine_of(plan, source), machine_of(plan, target)
         if network_of(plan, one) != network_of(plan, other):
             return _dropped_behind_router(plan, one, other)
         return Rules(forward=(f"{_from(plan, one)} {_to(plan, other)} counter drop",))
-    return _outward(plan, _machine(plan, source)) if source else _inward(plan, _machine(plan, target))
+    return _outward(plan, machine_of(plan, source)) if source else _inward(plan, machine_of(plan, target))
 
 
 def _dropped_behind_router(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
@@ -150,7 +151,7 @@ def _inward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
 
 def silence(plan: LabPlan, host: str) -> Cut:
     """Drop everything that a machine sends and gets, our own SSH included."""
-    machine = _machine(plan, host)
+    machine = machine_of(plan, host)
     outward, inward = f"{_from(plan, machine)} counter drop", f"{_to(plan, machine)} counter drop"
     return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)))
 
@@ -162,7 +163,7 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     """
     if not 0 < percent <= 100:
         raise LabError(f"cannot lose {percent} % of all frames: from 1 to 100")
-    machines = [_machine(plan, host) for host in hosts]
+    machines = [machine_of(plan, host) for host in hosts]
     share = f"numgen random mod 100 < {percent} "
     sent, got = _outward(plan, *machines, match=share), _inward(plan, *machines, match=share)
     from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in got.forward)
@@ -174,7 +175,7 @@ def drop(plan: LabPlan, host: str, protocol: str) -> Cut:
     """Drop what a machine sends and gets of one protocol. Raises LabError for an unknown one."""
     if protocol not in PROTOCOLS:
         raise LabError(f"cannot drop {protocol!r} only; there are: {', '.join(PROTOCOLS)}")
-    machine, rules = _machine(plan, host), Rules()
+    machine, rules = machine_of(plan, host), Rules()
     for match in PROTOCOLS[protocol]:
         rules += _outward(plan, machine, match=f"{match} ") + _inward(plan, machine, match=f"{match} ")
     return Cut(plan.name, f"drop {host} {protocol}", rules)
@@ -211,10 +212,3 @@ def _links(plan: LabPlan, *machines: MachinePlan) -> str:
     """Both plugs that a machine may have in the bridge: its cable, or the end of a slow one (`slow_link`)."""
     ends = (name(plan.name, each.name) for each in machines for name in (link_name, delayed_link_name))
     return "{ " + ", ".join(f'"{end}"' for end in ends) + " }"
-
-
-def _machine(plan: LabPlan, host: str) -> MachinePlan:
-    found = [one for one in plan.machines if one.name == host]
-    if not found:
-        raise LabError(f"no machine {host!r} in this lab; there are: {', '.join(one.name for one in plan.machines)}")
-    return found[0]

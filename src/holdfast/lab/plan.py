@@ -104,6 +104,14 @@ def bridge_mac(lab: str) -> str:
     return ":".join(["02", "68", *(digest[at : at + 2] for at in range(0, 8, 2))])
 
 
+def machine_of(plan: LabPlan, host: str) -> MachinePlan:
+    """The machine of a host. Raises LabError when there is none."""
+    found = [one for one in plan.machines if one.name == host]
+    if not found:
+        raise LabError(f"no machine {host!r} in this lab; there are: {', '.join(one.name for one in plan.machines)}")
+    return found[0]
+
+
 def networks(plan: LabPlan) -> tuple[str, ...]:
     """The network of each site."""
     return (plan.network, *plan.other_networks)

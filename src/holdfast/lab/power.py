@@ -6,12 +6,12 @@ not be blurred.
 
 import os
 import signal
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 
 from holdfast.lab import disk, network
+from holdfast.lab.computer import run_main
 from holdfast.lab.plan import LabError, link_name
 from holdfast.lab.processes import directory, running
 
@@ -19,11 +19,6 @@ GONE_WITHIN_S = 20.0
 # How long nspawn may take to remove its own traces once its PID 1 is dead.
 TIDY_WITHIN_S = 3.0
 POLL_S = 0.02
-
-
-def argv(verb: str, lab: str, *hosts: str) -> tuple[str, ...]:
-    """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.power", verb, lab, *hosts)
 
 
 def cut(lab: str, hosts: Sequence[str]) -> None:
@@ -80,7 +75,4 @@ def main(arguments: Sequence[str]) -> str:
 
 
 if __name__ == "__main__":
-    try:
-        print(main(sys.argv[1:]))
-    except LabError as error:
-        sys.exit(str(error))
+    run_main(main)

@@ -10,7 +10,8 @@ import sys
 from collections.abc import Sequence
 
 from holdfast.lab import machine
-from holdfast.lab.lab import Lab, LabError, LabPlan, MachinePlan
+from holdfast.lab.computer import run_main
+from holdfast.lab.lab import Lab, LabPlan, MachinePlan
 
 
 def argv(plan: LabPlan, *hosts: str) -> tuple[str, ...]:
@@ -40,7 +41,4 @@ def main(arguments: Sequence[str]) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(sys.argv[1:])
-    except LabError as error:
-        sys.exit(str(error))
+    run_main(main)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.lab.host import LABS
+from holdfast.lab.computer import LABS
 
 # The option of nspawn by which a machine is recognised.
 ROOT_OPTION = b"--directory="

@@ -13,16 +13,14 @@ import struct
 import sys
 import time
 from collections import deque
-from pathlib import Path
 
+from holdfast.lab.computer import LINKS, attempt, detach, run
 from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
-from holdfast.lab.host import attempt, detach, run
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
 
 ROUND_TRIP_S = 0.020
 WITHIN_S = 10.0
 POLL_S = 0.01
-LINKS = Path("/sys/class/net")
 # From linux/if_tun.h; Python has no names for them.
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
 IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x0001, 0x1000, 0x4000

@@ -7,12 +7,11 @@ The limit is the block layer's, for the loop device as a whole and whoever write
 group would let pass what the file system's journal writes, and that is what a sync waits for.
 """
 
-import sys
 import time
 from collections.abc import Sequence
 
 from holdfast.lab import disk
-from holdfast.lab.host import PRIVATE_MOUNTS, attempt, run
+from holdfast.lab.computer import PRIVATE_MOUNTS, attempt, run, run_main
 from holdfast.lab.plan import LabError
 from holdfast.lab.processes import directory, running
 
@@ -43,11 +42,6 @@ rm --force /var/lib/holdfast-drill.slow
 """
 # In a machine's directory: the numbers of devices that were made slow. At its next start it may have another one.
 NOTE = "slow"
-
-
-def argv(verb: str, lab: str, host: str) -> tuple[str, ...]:
-    """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.slow_disk", verb, lab, host)
 
 
 def obstacle() -> str:
@@ -112,7 +106,4 @@ def main(arguments: Sequence[str]) -> str:
 
 
 if __name__ == "__main__":
-    try:
-        print(main(sys.argv[1:]), end="")
-    except LabError as error:
-        sys.exit(str(error))
+    run_main(main)

@@ -12,10 +12,9 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 
 from holdfast.lab import frames
-from holdfast.lab.host import attempt, detach, run
+from holdfast.lab.computer import LINKS, attempt, detach, run, run_main
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
 from holdfast.lab.processes import arguments, process_table
@@ -24,7 +23,6 @@ MODULE = "holdfast.lab.slow_link"
 CARRY = "carry"
 WITHIN_S = 10.0
 POLL_S = 0.01
-LINKS = Path("/sys/class/net")
 
 
 def argv(verb: str, lab: str, host: str, *more: int) -> tuple[str, ...]:
@@ -154,7 +152,4 @@ def main(arguments: Sequence[str]) -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main(sys.argv[1:])
-    except LabError as error:
-        sys.exit(str(error))
+    run_main(main)

@@ -40,7 +40,7 @@ def new_authority(cluster: str, now: datetime, purpose: str = "") -> Pair:
 
 def successor(authority: Pair, now: datetime) -> Pair:
     """Return a CA with a new key to replace one. Its name differs by a number: clients look CAs up by name."""
-    subject = x509.load_pem_x509_certificate(authority.certificate.encode()).subject
+    subject = _load(authority.certificate).subject
     number = x509.NameAttribute(NameOID.SERIAL_NUMBER, f"{x509.random_serial_number():x}"[:8])
     name = x509.Name([*subject.get_attributes_for_oid(NameOID.COMMON_NAME), number])
     return _root(name, ec.generate_private_key(ec.SECP256R1()), now)
@@ -51,7 +51,7 @@ def renewed_authority(authority: Pair, now: datetime) -> Pair:
 
     Key and name stay: whoever trusts the old one or the new one accepts whatever either signed directly.
     """
-    ca = x509.load_pem_x509_certificate(authority.certificate.encode())
+    ca = _load(authority.certificate)
     delegates = ca.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0
     if delegates and ca.not_valid_after_utc - now > AUTHORITY_RENEW_BEFORE:
         return authority
@@ -70,56 +70,42 @@ def _root(
     return Pair(_pem(builder.sign(key, hashes.SHA256())), _key_pem(key))
 
 
-def confined(authority: Pair, certificates: Iterable[Certificate], known: str, now: datetime) -> str:
+def name_constrained(authority: Pair, certificates: Iterable[Certificate], known: str, now: datetime) -> str:
     """Return the CA's certificate for people: whoever trusts it does so for the names of these certificates only.
 
     ``known``: the one that people have; it stays while it is right. Its key and name are those of the CA.
     """
-    ca, only = x509.load_pem_x509_certificate(authority.certificate.encode()), _only(*certificates)
+    ca, only = _load(authority.certificate), _only(*certificates)
     if known:
-        before = x509.load_pem_x509_certificate(known.encode())
+        before = _load(known)
         same = before.extensions.get_extension_for_class(x509.NameConstraints).value == only
         if same and before.public_key() == ca.public_key() and before.not_valid_after_utc >= ca.not_valid_after_utc:
             return known
     return _root(ca.subject, _private_key(authority), now, only).certificate
 
 
-def vouched(newer: Pair, authority: Pair, now: datetime) -> str:
+def cross_signed(newer: Pair, authority: Pair, now: datetime) -> str:
     """Return the certificate of a newer CA as signed by an older one (cross-signed).
 
     Shown along, it has the newer one's certificates accepted by those who know the older one only.
     """
-    own = x509.load_pem_x509_certificate(newer.certificate.encode())
-    ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
-    certificate = (
-        _builder(own.subject, ca.subject, _private_key(newer).public_key(), now, LIFETIME)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(authority=True), critical=True)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
-        .sign(ca_key, hashes.SHA256())
-    )
-    return _pem(certificate)
+    builder = _issued_by(authority, _load(newer.certificate).subject, _private_key(newer), now, LIFETIME, is_ca=True)
+    return _sign(builder, authority)
 
 
 def delegate(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
     """Return an issuer that can sign certificates for the names and addresses of one certificate only."""
-    ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = (
-        _builder(_name(f"Holdfast issuer of {wanted.name}"), ca.subject, key.public_key(), now, AUTHORITY_LIFETIME)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(authority=True), critical=True)
-        .add_extension(_only(wanted), critical=True)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
-        .sign(ca_key, hashes.SHA256())
+    builder = _issued_by(
+        authority, _name(f"Holdfast issuer of {wanted.name}"), key, now, AUTHORITY_LIFETIME, is_ca=True
     )
-    return Pair(_pem(certificate), _key_pem(key))
+    return Pair(_sign(builder.add_extension(_only(wanted), critical=True), authority), _key_pem(key))
 
 
 def can_renew(issuer: Pair, wanted: Certificate, authority: Pair) -> bool:
     """Return whether an issuer still fits: same names, same CA, and it lives no shorter than that."""
-    certificate = x509.load_pem_x509_certificate(issuer.certificate.encode())
-    ca = x509.load_pem_x509_certificate(authority.certificate.encode())
+    certificate = _load(issuer.certificate)
+    ca = _load(authority.certificate)
     try:
         certificate.verify_directly_issued_by(ca)
     except (ValueError, InvalidSignature):
@@ -132,20 +118,35 @@ def can_renew(issuer: Pair, wanted: Certificate, authority: Pair) -> bool:
 
 def issue(authority: Pair, wanted: Certificate, now: datetime) -> Pair:
     """Return a certificate for server and client use, signed by the authority itself."""
-    ca, ca_key = x509.load_pem_x509_certificate(authority.certificate.encode()), _private_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = (
-        _builder(_name(wanted.common_name), ca.subject, key.public_key(), now, LIFETIME)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(authority=False), critical=True)
-        .add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]), False
-        )
+    uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+    builder = (
+        _issued_by(authority, _name(wanted.common_name), key, now, LIFETIME, is_ca=False)
+        .add_extension(uses, critical=False)
         .add_extension(x509.SubjectAlternativeName(_alternatives(wanted)), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
-        .sign(ca_key, hashes.SHA256())
     )
-    return Pair(_pem(certificate), _key_pem(key))
+    return Pair(_sign(builder, authority), _key_pem(key))
+
+
+def _issued_by(
+    authority: Pair, subject: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, life: timedelta, is_ca: bool
+) -> x509.CertificateBuilder:
+    """Begin a certificate below an authority; one that ``is_ca`` can sign no further CA."""
+    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(_private_key(authority).public_key())
+    return (
+        _builder(subject, _load(authority.certificate).subject, key.public_key(), now, life)
+        .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
+        .add_extension(_usage(authority=is_ca), critical=True)
+        .add_extension(signer, critical=False)
+    )
+
+
+def _sign(builder: x509.CertificateBuilder, authority: Pair) -> str:
+    return _pem(builder.sign(_private_key(authority), hashes.SHA256()))
+
+
+def _load(pem: str) -> x509.Certificate:
+    return x509.load_pem_x509_certificate(pem.encode())
 
 
 def _builder(

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -20,17 +20,28 @@ from holdfast.model.parts import Effect
 from holdfast.model.probes import Output, Reading
 from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Moment, NoMomentError
-from holdfast.runner import authority, builds, converge, logs, patching, post_restore, remote_tasks, removal, state
+from holdfast.runner import (
+    authority,
+    builds,
+    converge,
+    gate,
+    logs,
+    patching,
+    post_restore,
+    remote_tasks,
+    removal,
+    state,
+)
 from holdfast.runner.builds import Build
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Connect, Fleet, connect_all, kept, look, observe, survey
+from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look, observe, survey
 from holdfast.runner.gate import roles_of
 from holdfast.runner.lock import locked
-from holdfast.runner.operation import Fit, Operation, Patch, Restart
+from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
 from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
 from holdfast.runner.releases import Releases, Tree
-from holdfast.runner.root_causes import explained
+from holdfast.runner.root_causes import with_root_causes
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.state import Joined
 from holdfast.runner.transition import Reach, Transition, forget_layout
@@ -40,7 +51,7 @@ from holdfast.runner.version import refuse_newer
 NO_ALERTS = "nobody sends alerts here: add metrics: {} under layers, and apply"
 NOBODY_TOLD = "nobody is told of alerts here: name somebody under alerts of the layer metrics, and apply"
 # Alerts wait for others like them before they are sent, and a server may be slow to refuse one.
-ALERT_TRIED_S = 90.0
+ALERT_TIMEOUT_S = 90.0
 
 
 class StaleError(KnownError):
@@ -59,7 +70,7 @@ class Cluster:
     vault: Vault
     connect: Connect
     tell: Callable[[Event], None]
-    gate_timeout_s: float = 180.0
+    gate_timeout_s: float = gate.TIMEOUT_S
     without: frozenset[str] = frozenset()
     drawn: Callable[[], Mapping[str, str]] = dict
     reach: Reach | None = None
@@ -69,13 +80,12 @@ class Cluster:
 
         Raises UnreachableError when no host answers, RunError for one that another vault has set up.
         """
-        async with self._fleet() as fleet:
+        async with self.connected() as fleet:
             return await self._plan_on(fleet)
 
     async def build(self, layer: str, recipe: Recipe, release: str, source: Tree) -> None:
         """Have a host of an application make a release; see `builds.build`. Raises RunError, UnreachableError."""
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             own = [host for host in self.design.spec.layers[layer].hosts if host in fleet.wires]
             # The same one each time: it has what it made before.
             host = max(own or fleet.wires)
@@ -84,10 +94,10 @@ class Cluster:
             await builds.build(host, fleet.wires[host], what, releases, self.tell)
 
     async def status(self, thorough: bool = False) -> Status:
-        """Return the state of the cluster now, with the causes of what is wrong; ``thorough``: see `explained`."""
-        async with self._fleet() as fleet:
+        """Return the status now, with the causes of what is wrong; ``thorough``: see `with_root_causes`."""
+        async with self.connected() as fleet:
             readings = await survey(self.design, fleet)
-            return judge(self.design, await explained(self.design, fleet, self._values, readings, thorough))
+            return judge(self.design, await with_root_causes(self.design, fleet, self._values, readings, thorough))
 
     async def pull_state(self, key: str) -> Joined:
         """Put the newest state that the servers keep into this folder; that of a storage elsewhere if none does.
@@ -95,8 +105,7 @@ class Cluster:
         Raises RunError, UnreachableError.
         """
         copies, folder = self.design.state_copies(), self.vault.path.parent
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             try:
                 return await state.pull(fleet, key, folder)
             except state.NoStateError:
@@ -105,15 +114,14 @@ class Cluster:
             host, wire = next(iter(fleet.wires.items()))
             places = " and ".join(dict.fromkeys(each.place for each in copies))
             self.tell(Event(f"no server keeps a state: {host} asks {places}"))
-            return await state.recall(wire, copies, self.vault.files_of(self.design), key, folder)
+            return await state.pull_from_storage(wire, copies, self.vault.files_of(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
         """Return how some members are now; nothing else is asked. Those of hosts left out on purpose are unknown.
 
         Raises UnreachableError when no host answers.
         """
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
     async def backups(self, thorough: bool = False) -> tuple[Backups, ...]:
@@ -121,26 +129,23 @@ class Cluster:
 
         Raises UnreachableError when no host answers.
         """
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
-            return await kept(self.design, fleet, thorough)
+        async with self.reachable() as fleet:
+            return await list_backups(self.design, fleet, thorough)
 
     async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
         """Return the log lines that meet a query, the oldest first. Raises RunError, UnreachableError."""
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             return await logs.search(self.design, fleet, query)
 
     async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
         """Yield the log lines that meet a query, and then each new one. Raises RunError, UnreachableError."""
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             async for line in logs.follow(self.design, fleet, query):
                 yield line
 
     async def prepared(self, component: str) -> Mapping[str, datetime]:
         """Return for which releases an application's data were made ready, and when; nothing when nobody can tell."""
-        async with self._fleet() as fleet:
+        async with self.connected() as fleet:
             return await post_restore.prepared(self.design, fleet, component) or {}
 
     async def alerts(self) -> tuple[ActiveAlert, ...]:
@@ -170,11 +175,10 @@ class Cluster:
     ) -> list[tuple[AlertCommands, str, Output]]:
         """Run a command on one host that sends alerts after the other, until it works."""
         found = []
-        async with self._fleet() as fleet:
-            _refuse_silence(fleet.wires, fleet.unreachable)
+        async with self.reachable() as fleet:
             for host, commands in self.design.by_host(lambda engine: engine.monitoring.alert_commands).items():
                 if host in fleet.wires and (argv := command(commands)):
-                    found.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TRIED_S)))
+                    found.append((commands, host, await fleet.wires[host].run(argv, timeout_s=ALERT_TIMEOUT_S)))
                     if not found[-1][2].exit_code:
                         break
         # The one that worked, if any did, comes first.
@@ -187,7 +191,7 @@ class Cluster:
         """
         engine, reasons = self.design.components[component], []
         members = sorted(self.design.of(component), key=lambda each: readings[each].role not in engine.leading.roles)
-        async with self._fleet() as fleet:
+        async with self.connected() as fleet:
             for member in members:
                 if engine.recovery is None or member.host not in fleet.wires:
                     continue
@@ -230,8 +234,8 @@ class Cluster:
                             await self._converge(ctx, step, operation.command, begin)
                         case Restart():
                             await converge.restart(ctx, step.component)
-                        case Fit():
-                            await post_restore.fit(ctx, step)
+                        case MatchRelease():
+                            await post_restore.match_release(ctx, step)
                         case Patch():
                             await patching.carry_out(ctx, step, self.connect)
                         case _:
@@ -287,7 +291,7 @@ class Cluster:
             run.note(event)
             self.tell(event)
 
-        async with self._fleet() as fleet, locked(fleet, command) as left:
+        async with self.connected() as fleet, locked(fleet, command) as left:
             if fleet.unreachable:
                 raise UnreachableError(
                     "; ".join(fleet.unreachable.values()) + "; nothing was changed (see --without)"
@@ -313,16 +317,19 @@ class Cluster:
     @asynccontextmanager
     async def undisturbed(self, command: str) -> AsyncIterator[Fleet]:
         """Yield the servers; nobody else changes the cluster meanwhile. Raises LockedError."""
-        async with self._fleet() as fleet, locked(fleet, command):
+        async with self.connected() as fleet, locked(fleet, command):
             yield fleet
 
+    def connected(self) -> AbstractAsyncContextManager[Fleet]:
+        """Connect to the hosts for the length of a block; some or all may be unreachable."""
+        return connected(self.design, self.connect, self.without)
+
     @asynccontextmanager
-    async def _fleet(self) -> AsyncIterator[Fleet]:
-        fleet = await connect_all(self.design, self.connect, self.without)
-        try:
+    async def reachable(self) -> AsyncIterator[Fleet]:
+        """Like `connected`, but raises UnreachableError when no host answers."""
+        async with self.connected() as fleet:
+            fleet.require_any()
             yield fleet
-        finally:
-            await fleet.close()
 
     async def _plan_on(self, fleet: Fleet) -> Plan:
         plan = await self._compare(fleet)
@@ -334,7 +341,7 @@ class Cluster:
     async def _compare(self, fleet: Fleet) -> Plan:
         values = self._values()
         host_states, unreachable = await look(self.design, fleet, values)
-        _refuse_silence(host_states, unreachable)
+        Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_foreign(host_states)
         state.refuse_stale((each.ledger["state"] for each in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
@@ -357,11 +364,6 @@ class Cluster:
                     f"{host} was set up with other secrets than those in {self.vault.path} (new ones would lock "
                     "everybody out of the old data): holdfast join gets them from the servers"
                 )
-
-
-def _refuse_silence(answers: Mapping[str, object], unreachable: Mapping[str, str]) -> None:
-    if not answers:
-        raise UnreachableError("\n".join(["no host answered:", *unreachable.values()]))
 
 
 def refuse_takeovers(plan: Plan, agreed: bool) -> None:

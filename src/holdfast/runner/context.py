@@ -24,7 +24,7 @@ class RunContext:
     vault: str
     packed: Callable[[str], Path]
     tell: Callable[[Event], None]
-    gate_timeout_s: float = 180.0
+    gate_timeout_s: float
     hidden: Mapping[str, str] = field(default_factory=dict)
     successors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 

@@ -51,7 +51,7 @@ def stages_from_first_change(design: Design, plan: Plan) -> tuple[tuple[str, ...
     return tuple(dropwhile(changed.isdisjoint, design.stages))
 
 
-async def bring(ctx: RunContext, component: str) -> None:
+async def apply_component(ctx: RunContext, component: str) -> None:
     """Bring the members of one component to the design, and nothing else. Raises RunError."""
     members = _members(ctx, (component,))
     changes = (each for own in (await stage_changes(ctx, members)).values() for each in own)

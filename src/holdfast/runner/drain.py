@@ -8,34 +8,35 @@ from dataclasses import dataclass
 from holdfast.model.component import Drain
 from holdfast.model.member import Member
 from holdfast.runner.context import RunContext
-from holdfast.runner.errors import RunError
+
+COMMAND_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Power:
+class Drainer:
     """A client that can take a member out of use and put it back."""
 
     client: Member
     drain: Drain
 
 
-def powers(ctx: RunContext, member: Member) -> tuple[Power, ...]:
+def drainers(ctx: RunContext, member: Member) -> tuple[Drainer, ...]:
     """Return every reachable client that can take a member out of use."""
-    found: list[Power] = []
+    found: list[Drainer] = []
     for binding in ctx.design.bindings:
         make = ctx.design.components[binding.client.component].drain
         if binding.server == member and make is not None and binding.client.host in ctx.fleet.wires:
             drain = make(ctx.design.contexts[binding.client], member)
-            found += [Power(binding.client, drain)] if drain else []
+            found += [Drainer(binding.client, drain)] if drain else []
     return tuple(dict.fromkeys(found))
 
 
 async def take_out(ctx: RunContext, member: Member) -> None:
     """Have all clients stop using a member. Raises RunError."""
-    found = powers(ctx, member)
+    found = drainers(ctx, member)
     if found:
         ctx.say(f"draining {member.name}")
-        await asyncio.gather(*(_run(ctx, each.client, each.drain.out) for each in found))
+        await asyncio.gather(*(ctx.fleet.run(each.client.host, each.drain.out, COMMAND_TIMEOUT_S) for each in found))
         await asyncio.sleep(max(each.drain.settle_s for each in found))
 
 
@@ -44,7 +45,9 @@ async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
     await take_out(ctx, member)
     yield
-    await asyncio.gather(*(_run(ctx, each.client, each.drain.back) for each in powers(ctx, member)))
+    await asyncio.gather(
+        *(ctx.fleet.run(each.client.host, each.drain.back, COMMAND_TIMEOUT_S) for each in drainers(ctx, member))
+    )
 
 
 @asynccontextmanager
@@ -55,14 +58,8 @@ async def servers_drained(ctx: RunContext, member: Member) -> AsyncIterator[None
     found = (design.components[each.component].drain_host(design.contexts[each]) for each in servers)
     drains = [drain for drain in found if drain]
     for drain in drains:
-        await _run(ctx, member, drain.out)
+        await ctx.fleet.run(member.host, drain.out, COMMAND_TIMEOUT_S)
         await asyncio.sleep(drain.settle_s)
     yield
     for drain in drains:
-        await _run(ctx, member, drain.back)
-
-
-async def _run(ctx: RunContext, client: Member, argv: tuple[str, ...]) -> None:
-    done = await ctx.fleet.wires[client.host].run(argv, timeout_s=30)
-    if done.exit_code:
-        raise RunError(f"{client.host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")
+        await ctx.fleet.run(member.host, drain.back, COMMAND_TIMEOUT_S)

@@ -1,7 +1,8 @@
 """All servers of a cluster at once."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
@@ -14,6 +15,7 @@ from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, SEVERITY, Output, Probe,
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
+from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.manifest import is_on_servers, to_look
 from holdfast.runner.plan import HostState
 from holdfast.wire.base import Wire, WireError
@@ -32,34 +34,39 @@ class Fleet:
     wires: dict[str, Wire]
     unreachable: Mapping[str, str]
 
-    async def close(self) -> None:
-        """Give all connections back."""
-        await asyncio.gather(*(wire.close() for wire in self.wires.values()), return_exceptions=True)
+    def require_any(self) -> None:
+        """Raise UnreachableError when no host answers."""
+        if not self.wires:
+            raise UnreachableError("\n".join(["no host answered:", *self.unreachable.values()]))
+
+    async def run(self, host: str, argv: tuple[str, ...], timeout_s: float) -> None:
+        """Run a command on a host. Raises RunError with its output when it fails."""
+        done = await self.wires[host].run(argv, timeout_s=timeout_s)
+        if done.exit_code:
+            raise RunError(f"{host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")
 
 
-async def connect_all(design: Design, connect: Connect, without: frozenset[str] = frozenset()) -> Fleet:
-    """Connect to every host of a design side by side, but for those left out."""
-    hosts = [host.name for host in design.spec.hosts if host.name not in without]
-    answers = await asyncio.gather(*(connect(host) for host in hosts), return_exceptions=True)
-    wires: dict[str, Wire] = {}
-    unreachable: dict[str, str] = {}
-    for host, answer in zip(hosts, answers, strict=True):
-        if isinstance(answer, WireError):
-            unreachable[host] = str(answer)
-        elif isinstance(answer, BaseException):
-            raise answer
-        else:
-            wires[host] = answer
-    return Fleet(wires, unreachable)
+@asynccontextmanager
+async def connected(design: Design, connect: Connect, without: frozenset[str] = frozenset()) -> AsyncIterator[Fleet]:
+    """Connect to all hosts of a design in parallel, except those ``without``; disconnect after the block."""
+    fleet = Fleet(
+        *await _gather({host.name: connect(host.name) for host in design.spec.hosts if host.name not in without})
+    )
+    try:
+        yield fleet
+    finally:
+        await asyncio.gather(*(wire.close() for wire in fleet.wires.values()), return_exceptions=True)
 
 
 async def each_host(fleet: Fleet, work: Callable[[str, Wire], Awaitable[T]]) -> tuple[dict[str, T], dict[str, str]]:
-    """Do something on every reachable host side by side; return answers and reasons of failure by host."""
-    hosts = list(fleet.wires)
-    found = await asyncio.gather(*(work(host, fleet.wires[host]) for host in hosts), return_exceptions=True)
+    """Do something on all reachable hosts in parallel; return the answers, and the reasons of failures, by host."""
+    return await _gather({host: work(host, wire) for host, wire in fleet.wires.items()})
+
+
+async def _gather(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, str]]:
     answers: dict[str, T] = {}
     failures: dict[str, str] = {}
-    for host, answer in zip(hosts, found, strict=True):
+    for host, answer in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
         if isinstance(answer, (WireError, AskError)):
             failures[host] = str(answer)
         elif isinstance(answer, BaseException):
@@ -169,7 +176,7 @@ def with_release(reading: Reading, path: str, state: Data) -> Reading:
     return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it anew, one host at a time")
 
 
-async def kept(design: Design, fleet: Fleet, thorough: bool) -> tuple[Backups, ...]:
+async def list_backups(design: Design, fleet: Fleet, thorough: bool) -> tuple[Backups, ...]:
     """Return what all members together know of backups; a database is called like its layer."""
 
     async def one(host: str, wire: Wire) -> tuple[Backups, ...]:

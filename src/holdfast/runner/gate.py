@@ -14,10 +14,13 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
 
+# How long a changed member may take to become healthy, unless `--timeout` says otherwise: in general, where only
+# running services are restarted or a leader moves, and in a switch to the other site.
+TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
 PAUSE_S = 0.5
 
 
-def sick(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+def unhealthy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
     """Return the members that are not healthy."""
     return tuple(member for member, reading in readings.items() if reading.state is not State.OK)
 
@@ -41,7 +44,7 @@ def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> 
         )
 
 
-async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late = sick) -> dict[Member, Reading]:
+async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late = unhealthy) -> dict[Member, Reading]:
     """Wait until no member is late. Raises GateError with the reason and the last journal lines.
 
     Members that no customer depends on hold nobody up: after a moment it is told that they are late, and that is all.

@@ -42,7 +42,7 @@ LENGTH = 240
 
 
 @dataclass(frozen=True, slots=True)
-class Word:
+class JournalLine:
     """A log line of a unit: when (seconds since 1970), by which program, and what."""
 
     at_s: float
@@ -50,7 +50,7 @@ class Word:
     text: str
 
 
-def last_words(said: Sequence[Word], since_s: float = 0.0, fatal: bool = False) -> str:
+def failure_reason(said: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
     """Return what an engine gave last as the reason for its trouble, without stamps; "" when it gave none.
 
     ``since_s``: what it said before is settled. ``fatal``: only what the engine itself calls that.
@@ -61,13 +61,13 @@ def last_words(said: Sequence[Word], since_s: float = 0.0, fatal: bool = False) 
     return plain_text(found.text)[:LENGTH] if found else ""
 
 
-def _weight(word: Word) -> int:
+def _weight(word: JournalLine) -> int:
     if (word.by == _MANAGER and _ROUTINE.search(word.text)) or _FOLLOWS.search(word.text):
         return 0
     return 2 if _WORST.search(word.text) else 1 if _BAD.search(word.text) else 0
 
 
-def was_stopped(said: Sequence[Word]) -> bool:
+def was_stopped(said: Sequence[JournalLine]) -> bool:
     """Return whether a unit was told to stop since it started last; otherwise it ended by itself."""
     events = [each.text.split(" ", 1)[0] for each in said if each.by == _MANAGER]
     return next(

@@ -15,7 +15,7 @@ NO_LOGS = "nobody keeps log lines here: add logs: {} under layers, and apply"
 TIMEOUT_S = 70.0
 PAUSE_S = 1.0
 # Lines of different hosts do not arrive in the order of their times.
-LATE = timedelta(seconds=15)
+REORDER_WINDOW = timedelta(seconds=15)
 
 
 async def search(design: Design, fleet: Fleet, query: LogQuery) -> tuple[LogLine, ...]:
@@ -49,7 +49,7 @@ async def follow(design: Design, fleet: Fleet, query: LogQuery) -> AsyncGenerato
             if line not in shown:
                 shown.add(line)
                 yield line
-        since = datetime.now(UTC) - LATE
+        since = datetime.now(UTC) - REORDER_WINDOW
         shown = {line for line in shown if line.at >= since}
         query = replace(query, since=since, most=10_000)
         await asyncio.sleep(PAUSE_S)

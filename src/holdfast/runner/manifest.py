@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import fields
 from hashlib import sha256
-from typing import Any
 
 from holdfast.host.certificates import RENEW_BEFORE
 from holdfast.model.parts import (
@@ -17,8 +16,7 @@ from holdfast.model.parts import (
     value,
     values_in,
 )
-
-Data = dict[str, Any]
+from holdfast.runner.agent import Data
 
 
 def is_on_servers(part: Part) -> bool:

@@ -15,12 +15,11 @@ from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import servers_drained, take_out
-from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.gate import in_roles, let_finish, observe_only, sick, wait_for
+from holdfast.runner.gate import in_roles, let_finish, observe_only, unhealthy, wait_for
 from holdfast.runner.plan import Change
 
-COMMAND_S = 120.0
+COMMAND_TIMEOUT_S = 120.0
 
 
 async def join(ctx: RunContext, phase: Phase) -> None:
@@ -31,7 +30,7 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     design = ctx.design
     order = [name for stage in design.stages for name in stage]
     for name in (name for name in order if design.components[name].system):
-        await converge.bring(ctx, name)
+        await converge.apply_component(ctx, name)
     await _introduce(ctx, (member for name in order for member in design.of(name) if member not in phase.joining))
     needed = {
         each.server.component
@@ -43,7 +42,7 @@ async def join(ctx: RunContext, phase: Phase) -> None:
             for member in sorted(phase.joining.intersection(design.of(name))):
                 await _admit(ctx, member)
         elif name in needed:
-            await converge.bring(ctx, name)
+            await converge.apply_component(ctx, name)
 
 
 async def _introduce(ctx: RunContext, members: Iterable[Member]) -> None:
@@ -71,7 +70,9 @@ def quiet_parts(design: Design, member: Member, changes: Iterable[Change]) -> li
 
 async def _admit(ctx: RunContext, member: Member) -> None:
     ctx.say(f"{member.name} joins")
-    await converge.bring(replace(ctx, fleet=Fleet({member.host: ctx.fleet.wires[member.host]}, {})), member.component)
+    await converge.apply_component(
+        replace(ctx, fleet=Fleet({member.host: ctx.fleet.wires[member.host]}, {})), member.component
+    )
     await wait_for(ctx, (member,))
 
 
@@ -107,7 +108,7 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
 
     def late(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         led = engine.leading.switchover is None or in_roles(readings, engine.leading.roles)
-        return sick(readings) if led else tuple(readings)
+        return unhealthy(readings) if led else tuple(readings)
 
     await wait_for(ctx, staying, late)
     ctx.say(f"{member.name} leaves")
@@ -130,6 +131,4 @@ async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Readin
 
 async def _run(ctx: RunContext, by: Member, command: HostCommand, member: Member) -> None:
     argv = command(ctx.design.contexts[by], ctx.design.spec.host(member.host))
-    done = await ctx.fleet.wires[by.host].run(argv, timeout_s=COMMAND_S)
-    if done.exit_code:
-        raise RunError(f"{by.host}: {' '.join(argv)}: {(done.stderr or done.stdout).strip()}")
+    await ctx.fleet.run(by.host, argv, COMMAND_TIMEOUT_S)

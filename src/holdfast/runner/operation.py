@@ -33,7 +33,7 @@ class Restart:
 
 
 @dataclass(frozen=True, slots=True)
-class Fit:
+class MatchRelease:
     """An application comes to fit its data, which went back in time; nothing is done when they know its release.
 
     ``release``: the one that is live. ``back_to`` chooses the one that they fit, and returns the design with it; None
@@ -67,7 +67,7 @@ class Operation:
     """
 
     command: str
-    steps: tuple[Task | Plan | Restart | Fit | Patch, ...]
+    steps: tuple[Task | Plan | Restart | MatchRelease | Patch, ...]
 
 
 def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
@@ -216,7 +216,7 @@ def restoration(
     moments: tuple[Moment, ...],
     readings: Mapping[Member, Reading],
     without: frozenset[str],
-    fits: tuple[Fit, ...] = (),
+    fits: tuple[MatchRelease, ...] = (),
 ) -> tuple[Moment, Operation]:
     """Return how the members of a component go back to a moment together, and are backed up then.
 

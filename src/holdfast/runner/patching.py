@@ -18,20 +18,20 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect, Fleet, each_host
 from holdfast.runner.operation import Patch
-from holdfast.runner.remote_tasks import private
+from holdfast.runner.remote_tasks import without_secrets
 from holdfast.wire.base import Wire, WireError
 
 # Servers with much memory spend minutes in their firmware.
-REBOOT_S = 900.0
+REBOOT_TIMEOUT_S = 900.0
 # apt may have to wait for its lock, and then for a slow mirror.
-ANSWER_S = 900.0
+ANSWER_TIMEOUT_S = 900.0
 PAUSE_S = 2.0
 NOT_FOUND = 127
 
 
 async def ask(wire: Wire, verb: str, request: object) -> str:
     """Return what a host's patch program answers. Raises AskError, WireError."""
-    done = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_S)
+    done = await wire.run(("env", PROGRAM, verb), json.dumps(request).encode(), ANSWER_TIMEOUT_S)
     if done.exit_code == NOT_FOUND:
         raise AskError("it is not set up for patching yet: run holdfast apply first")
     if done.exit_code:
@@ -111,14 +111,14 @@ async def carry_out(ctx: RunContext, step: Patch, connect: Connect) -> None:
     """Give a host its order, and follow it. Raises RunError, WireError."""
 
     def tell(event: Event) -> None:
-        ctx.tell(replace(event, text=private(ctx, event.text)))
+        ctx.tell(replace(event, text=without_secrets(ctx, event.text)))
 
     try:
         await ask(ctx.fleet.wires[step.host], "begin", asdict(step.order))
     except AskError as error:
         raise RunError(f"{step.host}: {error}") from error
     if failure := await follow(ctx.fleet, step.host, connect, tell):
-        raise RunError(private(ctx, failure))
+        raise RunError(without_secrets(ctx, failure))
 
 
 async def at_work(fleet: Fleet) -> list[str]:
@@ -152,13 +152,15 @@ async def follow(fleet: Fleet, host: str, connect: Connect, tell: Callable[[Even
 
 async def _reconnect(host: str, connect: Connect, tell: Callable[[Event], None], since_s: float) -> Wire:
     again = False
-    while (elapsed_s := time.monotonic() - since_s) < REBOOT_S:
-        tell(Event(f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_S:.0f} s", waiting=again))
+    while (elapsed_s := time.monotonic() - since_s) < REBOOT_TIMEOUT_S:
+        tell(
+            Event(f"waiting for {host} to answer again  {elapsed_s:.0f} s / {REBOOT_TIMEOUT_S:.0f} s", waiting=again)
+        )
         again = True
         await asyncio.sleep(PAUSE_S)
         with suppress(WireError):
             return await connect(host)
     raise RunError(
-        f"{host} has not come back within {REBOOT_S:.0f} s, so the run has stopped. Look at its console: the boot "
+        f"{host} has not come back within {REBOOT_TIMEOUT_S:.0f} s, so the run has stopped. Look at its console: the boot "
         "menu still has the former kernel. Once it is up, holdfast patch goes on, or with --rollback goes back"
     )

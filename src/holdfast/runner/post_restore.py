@@ -8,14 +8,14 @@ from datetime import datetime
 
 from holdfast.design.design import Design
 from holdfast.runner.context import RunContext
-from holdfast.runner.converge import bring
+from holdfast.runner.converge import apply_component
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import Fit
+from holdfast.runner.operation import MatchRelease
 from holdfast.wire.base import WireError
 
 # The ways to a database find its new leader within seconds.
-ANSWER_S, AGAIN_S = 60.0, 1.0
+TIMEOUT_S, PAUSE_S = 60.0, 1.0
 
 
 async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str, datetime] | None:
@@ -33,14 +33,14 @@ async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str,
     return None
 
 
-async def fit(ctx: RunContext, step: Fit) -> None:
+async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     """Let an application fit its data. Raises RunError."""
-    until = time.monotonic() + ANSWER_S
+    until = time.monotonic() + TIMEOUT_S
     while (known := await prepared(ctx.design, ctx.fleet, step.component)) is None:
         if time.monotonic() > until:
             hint = "holdfast apply prepares them when they answer"
             raise RunError(f"{step.component}: its data do not tell for which release they were prepared; {hint}")
-        await asyncio.sleep(AGAIN_S)
+        await asyncio.sleep(PAUSE_S)
     if step.release in known:
         return
     last = max(known, key=lambda each: known[each], default="")
@@ -49,4 +49,4 @@ async def fit(ctx: RunContext, step: Fit) -> None:
         ctx.say(f"{step.component} goes back to release {last[:12]}, which fits its data")
     else:
         ctx.say(f"{step.component} prepares its data for release {step.release[:12]} again")
-    await bring(replace(ctx, design=design or ctx.design), step.component)
+    await apply_component(replace(ctx, design=design or ctx.design), step.component)

@@ -45,7 +45,7 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
     try:
         async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
-                ctx.say(f"{host}: {private(ctx, event['text'])}")
+                ctx.say(f"{host}: {without_secrets(ctx, event['text'])}")
             elif event["event"] == "progress":
                 ctx.tell(Event(f"{host}: {event['text']}", waiting=event["again"]))
             answer = event.get("answer", answer)
@@ -59,9 +59,9 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
             ctx.say(f"{host}: {line}")
     else:
         await ctx.fleet.wires[host].run(FORGET)
-        raise RunError(f"{request['what']} failed: {private(ctx, answer['words'])}")
+        raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['words'])}")
 
 
-def private(ctx: RunContext, text: str) -> str:
+def without_secrets(ctx: RunContext, text: str) -> str:
     """Return what a program wrote without the passwords that it was given: it is told, and kept in the journal."""
     return redacted(text, ctx.hidden)

@@ -12,12 +12,12 @@ from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.model.warnings import Code
 from holdfast.runner import agent
+from holdfast.runner.agent import Data
 from holdfast.runner.fleet import Fleet, each_host, probes_of
-from holdfast.runner.log_excerpts import RECENT_S, Word, last_words, was_stopped
+from holdfast.runner.log_excerpts import RECENT_S, JournalLine, failure_reason, was_stopped
 from holdfast.runner.manifest import to_look
 from holdfast.wire.base import Wire
 
-Data = dict[str, Any]
 SICK = (State.DEGRADED, State.DOWN, State.UNKNOWN)
 _MOST = 3
 _APPLY = "holdfast apply"
@@ -40,7 +40,7 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Closed:
+class BlockedConnection:
     """A connection that the design wants and that does not come about; ``refused``: somebody answers that."""
 
     source: str
@@ -49,7 +49,7 @@ class Closed:
     refused: bool = False
 
 
-async def explained(
+async def with_root_causes(
     design: Design,
     fleet: Fleet,
     values: Callable[[], Mapping[str, str]],
@@ -71,7 +71,7 @@ async def explained(
     answers, _ = await each_host(fleet, one)
     names = {host.address: host.name for host in design.spec.hosts}
     closed = frozenset(
-        Closed(host, names[address], port, how == "refused")
+        BlockedConnection(host, names[address], port, how == "refused")
         for host, (_, found) in answers.items()
         for address, port, how in found["closed"]
     )
@@ -79,7 +79,10 @@ async def explained(
     for member in sick:
         if member.host in answers:
             reading, (looked, evidence) = readings[member], answers[member.host]
-            causes = (*causes_of(design, member, looked, evidence), *barriers(design, member, closed, readings))
+            causes = (
+                *causes_of(design, member, looked, evidence),
+                *blocked_connections(design, member, closed, readings),
+            )
             found[member] = put_first(reading, causes, own_words(design, member, evidence, reading.state))
     return _warned_of(design, found, closed, readings)
 
@@ -137,7 +140,7 @@ def causes_of(design: Design, member: Member, looked: Data, evidence: Data) -> t
     return tuple(dict.fromkeys(found))
 
 
-def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[Word, ...]) -> Cause | None:
+def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[JournalLine, ...]) -> Cause | None:
     """Say why a unit does not run; None when it does."""
     state, pid = facts.get("ActiveState"), facts.get("MainPID")
     if facts.get("halted"):
@@ -168,8 +171,8 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[Word,
     return Cause(f"{name} {how}")
 
 
-def _words(evidence: Data, unit: str) -> tuple[Word, ...]:
-    return tuple(Word(**each) for each in evidence["words"].get(unit, ()))
+def _words(evidence: Data, unit: str) -> tuple[JournalLine, ...]:
+    return tuple(JournalLine(**each) for each in evidence["words"].get(unit, ()))
 
 
 def own_words(design: Design, member: Member, evidence: Data, state: State = State.DOWN) -> str:
@@ -178,7 +181,7 @@ def own_words(design: Design, member: Member, evidence: Data, state: State = Sta
     said = [word for name in names for word in _words(evidence, name)]
     runs = all(evidence["units"].get(name, {}).get("ActiveState") == "active" for name in names)
     # What runs has got over what it said long ago. What serves, though not as it should, complains of others, too.
-    return last_words(said, evidence["now_s"] - RECENT_S if runs else 0.0, fatal=runs and state is State.DEGRADED)
+    return failure_reason(said, evidence["now_s"] - RECENT_S if runs else 0.0, fatal=runs and state is State.DEGRADED)
 
 
 def _telling(design: Design, member: Member) -> list[Directory | File | Package | User]:
@@ -209,8 +212,8 @@ def _changed(design: Design, member: Member, looked: Data) -> Iterable[Cause]:
             yield Cause(f"{name} is {state.get('why') or 'missing'}", _APPLY)
 
 
-def barriers(
-    design: Design, member: Member, closed: Iterable[Closed], readings: Mapping[Member, Reading]
+def blocked_connections(
+    design: Design, member: Member, closed: Iterable[BlockedConnection], readings: Mapping[Member, Reading]
 ) -> tuple[Cause, ...]:
     """Return which of the connections that a member lives by are closed."""
     servers = {binding.server for binding in design.bindings if binding.client == member}
@@ -226,17 +229,17 @@ def barriers(
     return tuple(Cause(words, _way(own)) for words in in_words(own))
 
 
-def owners(design: Design, closed: Closed) -> tuple[Member, ...]:
+def owners(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
     """Return the members that listen on a closed port."""
     return tuple(each for each in design.on(closed.target) if closed.port in design.declarations[each].listens)
 
 
-def _way(closed: Iterable[Closed]) -> str:
+def _way(closed: Iterable[BlockedConnection]) -> str:
     hosts = _listed(sorted({each.target for each in closed}))
     return f"a firewall rule or the network between them is in the way: nft list ruleset on {hosts} shows the rules"
 
 
-def in_words(closed: Iterable[Closed]) -> tuple[str, ...]:
+def in_words(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
     """Say who cannot reach whom, in as few sentences as it takes."""
     own = tuple(closed)
     sources, targets = ({getattr(each, end) for each in own} for end in ("source", "target"))
@@ -271,7 +274,10 @@ def put_first(reading: Reading, causes: tuple[Cause, ...], words: str) -> Readin
 
 
 def _warned_of(
-    design: Design, found: dict[Member, Reading], closed: Iterable[Closed], before: Mapping[Member, Reading]
+    design: Design,
+    found: dict[Member, Reading],
+    closed: Iterable[BlockedConnection],
+    before: Mapping[Member, Reading],
 ) -> dict[Member, Reading]:
     """Add closed ports that make nobody ill yet, to those who listen there."""
     for member, reading in found.items():

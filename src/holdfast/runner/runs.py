@@ -30,7 +30,7 @@ RESULTS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
+class RunSummary:
     """One run as it is kept: when, what, of which design, how it ended ("" while it runs or when it was cut off).
 
     ``id``: its short name, the same on every computer. ``by``: the operator. ``command``: the verb with its words.
@@ -107,19 +107,19 @@ def runs_folder(cluster_file: Path) -> Path:
     return cluster_file.resolve().parent / FOLDER / "runs"
 
 
-def past_runs(cluster_file: Path) -> tuple[Past, ...]:
+def past_runs(cluster_file: Path) -> tuple[RunSummary, ...]:
     """Return all runs, oldest first."""
     return tuple(_past_runs(runs_folder(cluster_file)))
 
 
-def _past_runs(folder: Path) -> Iterator[Past]:
+def _past_runs(folder: Path) -> Iterator[RunSummary]:
     for each in sorted(folder.glob("*-*-*")) if folder.is_dir() else ():
         data, end = read_json(each / "run.json"), read_json(each / "result.json")
         if data:
             short = sha256(each.name.encode()).hexdigest()[:6]
             told = {name: data.get(name, "") for name in ("begun", "verb", "digest", "by", "command")}
             told |= {name: end.get(name, "") for name in ("result", "ended")}
-            yield Past(str(each), id=short, lab=data.get("lab"), **told)
+            yield RunSummary(str(each), id=short, lab=data.get("lab"), **told)
 
 
 def read_json(path: Path) -> dict[str, Any]:

@@ -193,7 +193,7 @@ async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
     answers, failures = await each_host(fleet, one)
     if copies := [copy for copy in answers.values() if copy]:
         return copies
-    # Whoever is asked to `recall` gets the storage's credentials: one server's word is not enough for that.
+    # `pull_from_storage` gives a server the storage's credentials: one server's word is not enough for that.
     if silent := {**fleet.unreachable, **failures}:
         raise RunError("\n".join(("no server that answers keeps a state, but these may:", *silent.values())))
     raise NoStateError("no server keeps a state: the cluster was never applied, or by an older version only")
@@ -211,7 +211,9 @@ def _decoded(data: object) -> bytes:
         return b""
 
 
-async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path) -> Joined:
+async def pull_from_storage(
+    wire: Wire, copies: Iterable[StateCopy], values: dict[str, str], key: str, folder: Path
+) -> Joined:
     """Have a server get the newest state that is kept outside of the cluster, and put it into an operator's folder.
 
     ``values``: those that the copies name. Raises RunError with the reason of each when none can be had, when the key
@@ -235,7 +237,7 @@ async def recall(wire: Wire, copies: Iterable[StateCopy], values: dict[str, str]
     return await _open(found, key, folder, _OF_LOST_SERVERS)
 
 
-async def take(copy: Path, key: str, folder: Path) -> Joined:
+async def pull_from_folder(copy: Path, key: str, folder: Path) -> Joined:
     """Put the state that a folder has into an operator's: one that backups kept when no server is left.
 
     Raises RunError when it has none, when the key does not open it, or the operator's folder has a newer one.

@@ -27,7 +27,7 @@ from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Fleet, kept, look, observe
+from holdfast.runner.fleet import Fleet, list_backups, look, observe
 from holdfast.runner.lock import LockedError, locked
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
@@ -124,7 +124,7 @@ class Transition:
         lasting = {place for name in names for place in lasting_archives(self.phases, name)}
         if not {place for name in names for place in first.start.archives[name]} - lasting - self.without:
             return []
-        found = await kept(first.before, fleet, thorough=False)
+        found = await list_backups(first.before, fleet, thorough=False)
         safe = {each.database for each in found if each.place in lasting and each.backups}
         return [
             f"no place that stays has a backup of {name} yet. Run holdfast backup run with the former file first"

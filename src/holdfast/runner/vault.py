@@ -19,13 +19,13 @@ from holdfast.model.rotation import PHASE, Phase, new, old
 from holdfast.runner.authority import (
     Pair,
     can_renew,
-    confined,
+    cross_signed,
     delegate,
     issue,
+    name_constrained,
     new_authority,
     renewed_authority,
     successor,
-    vouched,
 )
 
 FOLDER = ".holdfast"
@@ -113,13 +113,13 @@ class Vault:
         authorities = {name: self._authority(name, design.spec.name, names[name], now) for name in names}
         first, for_people = authorities[CA], f"{PEOPLE}.crt"
         shown = [each for each in every if not each.purpose]
-        self._values[for_people] = confined(first, shown, self._values.get(for_people, ""), now)
+        self._values[for_people] = name_constrained(first, shown, self._values.get(for_people, ""), now)
         here: dict[str, str] = {}
         vouchers = dict.fromkeys(names, "")
         if not self.is_apart:
             # Servers that were changed and those that were not yet understand each other.
             apart = {name: pair for name, pair in authorities.items() if name != CA}
-            vouchers |= {name: vouched(pair, first, now) for name, pair in apart.items()}
+            vouchers |= {name: cross_signed(pair, first, now) for name, pair in apart.items()}
             here |= {f"{name}.crt": pair.certificate + first.certificate for name, pair in apart.items()}
         replaced = {name: pair for name in names if (pair := self._pair(old(name)))} if self.phase.overlaps else {}
         for name, before in replaced.items():
@@ -130,7 +130,7 @@ class Vault:
             here |= {name: value(name) for name in (f"{wanted.name}.crt", f"{wanted.name}.key")}
             here[f"{wanted.name}.pem"] = issue(authority, wanted, now).pem + vouchers[wanted.authority]
             if wanted.browsers and self.phase is Phase.SWITCH:
-                here[f"{wanted.name}.pem"] += vouched(authority, replaced[wanted.authority], now)
+                here[f"{wanted.name}.pem"] += cross_signed(authority, replaced[wanted.authority], now)
         return here
 
     @property

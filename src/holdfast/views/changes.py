@@ -12,7 +12,7 @@ from holdfast.design.layout import data_of
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
-from holdfast.runner.operation import Fit, Patch, Restart
+from holdfast.runner.operation import MatchRelease, Patch, Restart
 from holdfast.runner.plan import Change, Plan
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.symbols import ACTIONS, EFFECTS
@@ -49,7 +49,7 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
     return Page((*lines, Line(summary(plan))))
 
 
-def step_lines(step: Task | Plan | Restart | Fit | Patch) -> RenderableType:
+def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> RenderableType:
     """Return what a step of an operation will do, with its reason and what it interrupts."""
     if isinstance(step, Plan):
         return plan_lines(step, diffs=False)

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from holdfast.design.explain import Setting
 from holdfast.model.spec import Finding
-from holdfast.runner.runs import Past
+from holdfast.runner.runs import RunSummary
 from holdfast.views.changes import plan_lines, step_lines
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.status import status_lines
@@ -35,7 +35,7 @@ def _finding(finding: Finding) -> tuple[Line, ...]:
     return (first, say((f"→ {clean(finding.remedy)}", "cyan"), indent=2, hang=2)) if finding.remedy else (first,)
 
 
-def history_lines(past: Iterable[Past]) -> RenderableType:
+def history_lines(past: Iterable[RunSummary]) -> RenderableType:
     """Return all runs, the latest last."""
     runs = tuple(past)
     if not runs:
@@ -47,7 +47,7 @@ def _titles(*words: str) -> tuple[Text, ...]:
     return tuple(Text(word, "bold") for word in words)
 
 
-def _run(run: Past) -> tuple[Text, ...]:
+def _run(run: RunSummary) -> tuple[Text, ...]:
     said = (Text(clean(each)) for each in (run.by, run.command or run.verb))
     return Text(run.id, "dim"), Text(_moment(run.begun)), *said, Text(run.digest[:12], "dim"), _result(run.result)
 

@@ -73,7 +73,7 @@ async def _begin(argv: Sequence[str], stderr: int) -> Process:
 
 
 def _environment() -> dict[str, str]:
-    # A login by SSH as root has sbin on its PATH too, and messages in English can be read by readers.
+    # sbin is not on every PATH, and we parse messages in English.
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, LiteralString
 
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError
-from holdfast.wire.sql import BulkSession, Rows, SqlAddress
+from holdfast.wire.sql import BulkSession, Rows, SqlAddress, one_line
 
 # Loading the driver takes time, and only drills need it.
 if TYPE_CHECKING:
@@ -109,17 +109,13 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except (aiomysql.Error, OSError, EOFError) as error:
-        raise NotSentError(_one_line(error)) from error
+        raise NotSentError(one_line(error)) from error
     return _Session(connection)
 
 
 def translated(error: Exception) -> RefusedError | UnansweredError:
     """Return an error of the driver in our words: only an answer of the server has a number of its own."""
-    number, text = error.args[0] if error.args else None, _one_line(error)
+    number, text = error.args[0] if error.args else None, one_line(error)
     if isinstance(number, int) and number and number not in _OF_CLIENT and not isinstance(error, OSError):
         return RefusedError(_STATES.get(number, _UNKNOWN), text)
     return UnansweredError(text)
-
-
-def _one_line(error: Exception) -> str:
-    return " ".join(str(error).split()) or type(error).__name__

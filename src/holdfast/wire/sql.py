@@ -151,7 +151,7 @@ async def open_session(address: SqlAddress, timeout_s: float) -> BulkSession:
     except TimeoutError as error:
         raise NotSentError(f"no session within {timeout_s:g} s") from error
     except psycopg.Error as error:
-        raise NotSentError(_one_line(error)) from error
+        raise NotSentError(one_line(error)) from error
     return _Session(connection)
 
 
@@ -173,9 +173,10 @@ def _parameters(address: SqlAddress) -> dict[str, Any]:
 
 def translated(error: "psycopg.Error") -> RefusedError | UnansweredError:
     """Return an error of the driver in our words: only an answer of the server has a SQLSTATE."""
-    text = _one_line(error)
+    text = one_line(error)
     return RefusedError(error.sqlstate, text) if error.sqlstate else UnansweredError(text)
 
 
-def _one_line(error: Exception) -> str:
+def one_line(error: Exception) -> str:
+    """Return a driver's error message on one line."""
     return " ".join(str(error).split()) or type(error).__name__

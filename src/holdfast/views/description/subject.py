@@ -13,7 +13,7 @@ from holdfast.model.note import Topic
 from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
 from holdfast.model.storage import BackupOptions, Repository, backup_options, repositories
 from holdfast.moving.plan import Move
-from holdfast.runner.runs import Past
+from holdfast.runner.runs import RunSummary
 from holdfast.views.text import unique
 
 
@@ -21,7 +21,7 @@ from holdfast.views.text import unique
 class Record:
     """A run, and the figures that it has kept."""
 
-    run: Past
+    run: RunSummary
     figures: Mapping[str, Any]
 
     @property

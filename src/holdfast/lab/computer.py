@@ -4,6 +4,7 @@ import fcntl
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -30,6 +31,14 @@ PROGRAMS = {
 KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 # Run a command with a mount table of its own, which ends with it.
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
+
+# Shell lines for such a mount table: on some computers cgroup v2 is mounted elsewhere, or not at all.
+MOUNT_CGROUPS = """
+set -eu
+while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+"""
+LINKS = Path("/sys/class/net")
 
 Say = Callable[[str], None]
 
@@ -68,6 +77,19 @@ def environment() -> dict[str, str]:
     """The environment of host commands: sbin is not on every root's PATH, and messages are in English."""
     path = os.environ.get("PATH", "/usr/bin:/bin")
     return {**os.environ, "PATH": f"{path}:/usr/sbin:/sbin", "LC_ALL": "C.UTF-8"}
+
+
+def module_argv(module: str, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs a module of the lab as a program."""
+    return (sys.executable, "-I", "-m", f"holdfast.lab.{module}", *arguments)
+
+
+def run_main(main: Callable[[Sequence[str]], str | None]) -> None:
+    """Run such a module: print what ``main`` returns, or exit with its LabError."""
+    try:
+        print(main(sys.argv[1:]) or "", end="")
+    except LabError as error:
+        sys.exit(str(error))
 
 
 def program(name: str) -> str | None:
