@@ -41,7 +41,7 @@ RIGHT = {
     "leader-freeze": r"stood still",
     "leader-isolated": r"network failed",
     "leader-mute": r"network failed",
-    "leader-power-off": r"went off without a word",
+    "leader-power-off": r"went down without warning",
     "machine-cpu": r"processor",
     "machine-disk-full": r"disk .* is full",
     "machine-slow-disk": r"disk .* slow",
@@ -56,7 +56,7 @@ RIGHT = {
     "postgres-sessions": r"no connection left",
     "postgres-slot": r"slot",
     "router-dead": r"^haproxy\.service on .* was killed",
-    "vip-holder-power-off": r"went off without a word",
+    "vip-holder-power-off": r"went down without warning",
     "vip-keeper-kill": r"^keepalived\.service on .* was killed",
 }
 

@@ -62,7 +62,7 @@ def promises(gap_s: float, lost: int, verdict: Verdict = Verdict.KEPT) -> tuple[
             f"{lost} lost of 14,125",
             verdict if lost == 0 else Verdict.BROKEN,
         ),
-        Promise("the cluster becomes whole by itself", "within 300 s", "41.2 s", Verdict.KEPT),
+        Promise("the cluster recovers by itself", "within 300 s", "41.2 s", Verdict.KEPT),
     )
 
 

@@ -168,7 +168,7 @@ def test_an_owed_restart_is_made_good(lab: Lab) -> None:
     lab.machines["a"].ledger["owed"]["store.service"] = "restart"
     (change,) = lab.plan().changes
     assert (change.key, change.effect) == ("unit:store.service", Effect.RESTART)
-    assert "owed by an interrupted apply" in change.what
+    assert "left over from an interrupted apply" in change.what
 
 
 def test_drift_is_told_from_design_changes(lab: Lab) -> None:

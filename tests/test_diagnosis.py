@@ -56,10 +56,10 @@ FROZEN = lines(
 @pytest.mark.parametrize(
     ("found", "first"),
     [
-        (POWER_CUT, "a went off without a word (power, or a crash of the system), and started again at 20:19:15"),
-        (CUT_OFF, "c reached none of the others and went on running: its network failed"),
+        (POWER_CUT, "a went down without warning (power loss or kernel crash), and started again at 20:19:15"),
+        (CUT_OFF, "c kept running but could not reach the other hosts: its network failed"),
         (FROZEN, "b stood still for 31 s and went on"),
-        (POWER_CUT[:-1], "a has been silent since: it is off, or nobody reaches it"),
+        (POWER_CUT[:-1], "a has been silent since: it is off or unreachable"),
         (
             lines(
                 "0 a app app.service: Main process exited, code=killed, status=9/KILL",

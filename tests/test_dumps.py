@@ -284,7 +284,7 @@ def test_nobody_is_asked_for_a_dump_that_cannot_be_loaded(desk: Desk) -> None:
     whole = (DATA / "shop.sql").read_bytes()
     for text, why in (
         (whole[:-200], "ends"),
-        (HEAD + END, "is no dump for layer database. That takes what pg_dump writes"),
+        (HEAD + END, "is not a dump for layer database. That takes what pg_dump writes"),
         (b"-- PostgreSQL database dump\n" + DONE, "has no table"),
     ):
         (desk.folder / "old.sql").write_bytes(text)

@@ -169,9 +169,9 @@ def test_clients_that_would_find_no_way_in_are_thought_of(layers: str, what: str
         ),
         (
             "name = shop\n" + text().partition("\n")[2],
-            "f:1:1: this line is no 'key: value'; a colon and a space stand behind each key",
+            "f:1:1: this line is not 'key: value'; put a colon and a space after each key",
         ),
-        ("kind: Pod\nspec: {}\n", "f:1:1: this is no cluster file; it needs name, hosts and layers at the top"),
+        ("kind: Pod\nspec: {}\n", "f:1:1: this is not a cluster file; it needs name, hosts and layers at the top"),
         (
             text().replace("layers:\n  ", "layers:\n").replace("\n  app", "\napp"),
             "f:3:1: layers has no value; indent what belongs to it below it, for example layers: {cache: {hosts: "

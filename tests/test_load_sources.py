@@ -81,9 +81,15 @@ def test_the_digest_ignores_litter_times_and_the_place_of_the_tree(tree: Path) -
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        (lambda root: (root / "out").symlink_to("/etc/passwd"), "holds a link that leaves it: out"),
-        (lambda root: (root / "static" / "up").symlink_to("../../x"), "holds a link that leaves it: static/up"),
-        (lambda root: os.mkfifo(root / "pipe"), "holds something that is no file: pipe"),
+        (
+            lambda root: (root / "out").symlink_to("/etc/passwd"),
+            "contains a symbolic link that points outside it: out",
+        ),
+        (
+            lambda root: (root / "static" / "up").symlink_to("../../x"),
+            "contains a symbolic link that points outside it: static/up",
+        ),
+        (lambda root: os.mkfifo(root / "pipe"), "contains something that is not a regular file: pipe"),
         (lambda root: os.truncate(root / "main.py", 5 * 1024**3), "holds 5.0 GiB; at most 4 GiB"),
     ],
 )

@@ -93,7 +93,7 @@ def test_lines_are_found_by_layer_component_or_not_at_all() -> None:
     made = design()
     assert units_of(made, "shop") == units_of(made, made.serving("shop")) == ("app-shop.service",)
     assert "patroni.service" in units_of(made, "database")
-    with pytest.raises(UsageError, match="--app shoop: nothing of that name writes lines"):
+    with pytest.raises(UsageError, match="--app shoop: no layer or component has that name"):
         units_of(made, "shoop")
 
 

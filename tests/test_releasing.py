@@ -53,7 +53,7 @@ def test_nobody_there_to_ask_changes_nothing(settled: Desk) -> None:
     before = settled.files()
     ended, _, said = settled.holdfast("release", "rollback")
     assert (ended, settled.files()) == (Exit.ERROR, before)
-    assert "say --yes" in said
+    assert "add --yes" in said
 
 
 def test_a_locked_cluster_and_a_silent_host_change_nothing(desk: Desk) -> None:

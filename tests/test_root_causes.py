@@ -132,7 +132,7 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
             (),
             "x.service is masked, so nothing starts it",
         ),
-        ({"ActiveState": "failed", "Result": "oom-kill"}, (), "x.service was killed, as memory ran out"),
+        ({"ActiveState": "failed", "Result": "oom-kill"}, (), "x.service was killed by the OOM killer"),
         ({"ActiveState": "failed", "ExecMainStatus": "1", "NRestarts": "0"}, (), "x.service ends with exit code 1"),
         ({"ActiveState": "activating", "NRestarts": "9"}, (), "x.service ends at each start, 9 times so far"),
         ({"ActiveState": "activating", "NRestarts": "0"}, (), None),
@@ -166,10 +166,10 @@ def test_closed_ports_are_told_in_one_sentence() -> None:
 def test_the_cause_comes_first_and_what_was_noticed_after_it() -> None:
     noticed = Reading(State.DOWN, reason="does not answer", remedy="read the journal")
     found = put_first(noticed, (Cause("the disk is full", "make room"),), "could not write: No space left")
-    assert found.reason == "the disk is full; its own words: could not write: No space left (does not answer)"
+    assert found.reason == "the disk is full; its log says: could not write: No space left (does not answer)"
     assert found.remedy == "make room"
     assert put_first(noticed, (), "") == noticed
-    assert put_first(noticed, (), "no such user").reason == "does not answer; its own words: no such user"
+    assert put_first(noticed, (), "no such user").reason == "does not answer; its log says: no such user"
 
 
 def test_a_server_tells_closed_ports_from_open_ones() -> None:

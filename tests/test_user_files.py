@@ -89,7 +89,7 @@ def test_a_good_certificate_is_fine(file: Path) -> None:
         ("crt", key_pem(OWN), CERTIFICATE + "this file holds no certificate in PEM form; it holds a private key"),
         ("crt", certificate(OTHER) + GOOD, CERTIFICATE + "the first certificate of this file is not the one of the"),
         ("key", GOOD, KEY + "this file holds no private key in PEM form"),
-        ("key", key_pem(OTHER), KEY + "this key does not fit the certificate"),
+        ("key", key_pem(OTHER), KEY + "this key does not match the certificate"),
         ("key", key_pem(OWN, BestAvailableEncryption(b"x")), KEY + "this key has a pass phrase"),
     ],
 )

@@ -55,7 +55,7 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
         "\n2 problems\n"
         "  ✖ host c   down      host unreachable: timed out\n"
         "  ▲ store@b  degraded  lags by 40 MB\n"
-        "  → host c: see to its power and network (in the lab: holdfast lab power on c)\n"
+        "  → host c: check its power and network (in the lab: holdfast lab power on c)\n"
         "  → store@b: holdfast status --watch\n"
         "\n         a"
     )
@@ -200,7 +200,7 @@ def test_history_ends_with_the_latest_run_and_names_one_that_was_cut_off() -> No
     assert shown(history_lines(past)) == (
         "run     begun (UTC)          who  what         design        result\n"
         "3f9c2a  2026-01-02 03:04:05  ann  apply        0123456789ab  failed: b: full\n"
-        "07be11  2026-01-02 03:04:05  bob  restart app  0123456789ab  still running, or cut off\n"
+        "07be11  2026-01-02 03:04:05  bob  restart app  0123456789ab  still running, or interrupted\n"
     )
 
 

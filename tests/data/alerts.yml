@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: critical, follows: "false", job: host, host: a}
             exp_annotations:
               what: host a does not answer; nobody could write to the database for about 2 s
-              remedy: "see to its power and network; if it is dead for good, put an empty server there: holdfast replace HOST"
+              remedy: "check its power and network; if it is dead for good, put an empty server there: holdfast replace HOST"
       - alertname: HostDiedLately
         eval_time: 120s
         exp_alerts:

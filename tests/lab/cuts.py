@@ -21,7 +21,7 @@ HOSTS = ("a", "b", "c")
 ROUNDS = 12
 COMMAND_S = 900.0
 # In the journal of a run, a step begins with a line that is no waiting and no word of a host's.
-STEP = r"(?!waiting|going on|\w+: )"
+STEP = r"(?!waiting|continuing|\w+: )"
 
 
 @dataclass(frozen=True, slots=True)

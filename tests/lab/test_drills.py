@@ -35,9 +35,9 @@ def test_a_drill_over_ssh_alone_counts_and_keeps_everything(
     shutil.copytree(cluster.folder, folder, symlinks=True)
     file = folder / "cluster.yaml"
     file.write_text(f"{file.read_text()}\ndrills: {{allowed: true}}\n")
-    assert "say --yes" in elsewhere(cluster, file, "leader-crash", expect=1).stderr
+    assert "add --yes" in elsewhere(cluster, file, "leader-crash", expect=1).stderr
     refused = elsewhere(cluster, file, "leader-power-off", "-y", expect=1).stderr
-    assert "needs what lies under the machines (power): only a lab has it" in refused
+    assert "needs control of the hypervisor (power): only a lab has it" in refused
     record = judged(
         elsewhere(cluster, file, "leader-crash", "-y", "--seed", "7", "-o", "json", expect=None), measured
     )

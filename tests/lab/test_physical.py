@@ -86,5 +86,5 @@ def test_from_a_guest_to_a_dying_disk(server: LabCluster) -> None:
     server.inside(
         "a", "sed", "-i", "$a # by hand", f"/etc/systemd/system/{SERVICE}", "/etc/sysctl.d/60-holdfast.conf"
     )
-    assert "going on without hardware@a" in server.holdfast("apply", "-y").stderr
+    assert "continuing without hardware@a" in server.holdfast("apply", "-y").stderr
     assert server.data("plan")["changes"] == []

@@ -33,7 +33,7 @@ def bottleneck(step: Step, usages: Sequence[Usage]) -> Bottleneck:
 _UNKNOWN = Bottleneck(
     "nothing on the servers is at its limit",
     ("processors, disks and databases have room left",),
-    "the application waits by itself: see how many requests it serves at a time (workers, database pool), and whom "
+    "the application itself is waiting: see how many requests it serves at a time (workers, database pool), and whom "
     "else it asks",
 )
 
@@ -41,8 +41,8 @@ _UNKNOWN = Bottleneck(
 def _causes(step: Step, usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     if step.asking >= ASKING:
         yield Bottleneck(
-            "this computer, which asks: the cluster can do more",
-            (f"asking takes {step.asking:.0%} of a processor here",),
+            "this computer, which generates the load: the cluster can do more",
+            (f"generating the load takes {step.asking:.0%} of a processor here",),
             "start holdfast load from a faster computer",
         )
     yield from _disks(usages)
@@ -56,7 +56,7 @@ def _disks(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
     slowest = max(usages, key=lambda each: each.disk, default=None)
     if slowest and slowest.disk >= DISK:
         evidence = (f"on {each.host} something waits for the disk {each.disk:.0%} of the time" for each in usages)
-        remedy = "a faster disk, or less that writes there"
+        remedy = "a faster disk, or fewer writes to it"
         yield Bottleneck(f"the disk of {slowest.host}", tuple(evidence), remedy)
 
 
@@ -92,7 +92,7 @@ def _processors(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         f"processors used by {used}",
     ]
     if taken := [f"{each.host} {each.taken:.0%}" for each in full if each.taken >= 0.1]:
-        evidence.append(f"the computer below gives them to others: {', '.join(taken)}")
+        evidence.append(f"the hypervisor steals processor time: {', '.join(taken)}")
     statement = _main_activity(full)
     if statement and not statement.waits_for:
         evidence.insert(0, f"{statement.sessions:.1f} sessions at a time compute it")
@@ -106,7 +106,7 @@ def _single_processes(usages: Sequence[Usage]) -> Iterator[Bottleneck]:
         name, unit, used = each.process
         if used >= WHOLE:
             yield Bottleneck(
-                f"{unit or name} on {each.host}: one process has a whole processor, and cannot use a second",
+                f"{unit or name} on {each.host}: one process uses a whole processor, and cannot use a second",
                 (f"{name} uses {used:.2f} processors, of {each.processors}",),
                 "let it start more workers",
             )

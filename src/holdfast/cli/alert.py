@@ -10,7 +10,7 @@ from holdfast.views.alerts import alerts_lines
 def alert_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Show the alerts that are in force, urgent ones first, each with what to do."""
+    """Show the firing alerts, urgent ones first, each with what to do."""
     cluster = cluster_of(file, open_design(file), without=without)
     found = asyncio.run(cluster.alerts())
     data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [each.as_json() for each in found]}
@@ -21,4 +21,4 @@ def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -
     """Send a test alert to all receivers. It resolves after a minute."""
     cluster = cluster_of(file, open_design(file), without=without)
     host = asyncio.run(cluster.try_alerts())
-    say(f"everybody who is told of alerts has taken it from {host}; that it is over comes within a minute")
+    say(f"all receivers accepted the test alert from {host}; it resolves within a minute")

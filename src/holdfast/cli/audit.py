@@ -34,10 +34,10 @@ def audit(
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Look for ways into the cluster, and write the report: Markdown, one HTML page, JSON.
+    """Audit the cluster's security, and write the report: Markdown, one HTML page, JSON.
 
     It tries every port from this computer and between the servers, and compares them with the design. It looks for
-    known holes and missing updates, secrets that others can read, who may log in, and how the edge speaks TLS.
+    known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
     design, former = open_design(file), _former(file)
@@ -54,7 +54,7 @@ def audit(
 
 async def _audit(cluster: Cluster, carried: Path | None) -> Audit:
     async with cluster.reachable() as fleet:
-        say("looking at the servers from outside, from each other and from within: about a minute")
+        say("scanning the servers from outside, from each other and locally; this takes about a minute")
         lists = await newest_lists(cluster.file, carried)
         return await audited(cluster.design, fleet, lists, authority_file(cluster.file), datetime.now(UTC))
 

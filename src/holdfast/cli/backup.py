@@ -66,7 +66,7 @@ def backup_run(
 def backup_prove(
     file: FileOption = CLUSTER_FILE, yes: YesOption = False, timeout_s: TimeoutOption = gate.TIMEOUT_S
 ) -> None:
-    """Restore a backup beside production now, read every row, index and page of it, and remove it.
+    """Run a restore test now: restore a backup beside production, verify every row, index and page, and remove it.
 
     This also happens by itself, once a week on each host that has a database.
     """
@@ -76,4 +76,4 @@ def backup_prove(
     readings = {member: each for member, each in asyncio.run(cluster.status()).members if member in active.contexts}
     operation = prove(active, datetime.now(UTC), readings)
     show_and_perform(cluster, operation, yes)
-    say("done: it can be restored. Next: holdfast backup list")
+    say("done: the restore test passed. Next: holdfast backup list")

@@ -24,21 +24,23 @@ def apply_plan(
     show(plan_lines(plan, diffs))
     note_newer_source(cluster.file, spec)
     if spec.rotation:
-        say("a rotation is not finished, so old secrets may still be valid: holdfast rotate goes on with it")
+        say("a rotation is not finished, so old secrets may still be valid: run holdfast rotate to finish it")
     refuse_takeovers(plan, take_over)
     if not plan.empty:
         first = cluster.vault.is_new
         perform(cluster, Operation(command, (plan,)), yes, take_over)
         say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
         if first:
-            say("Write the recovery key on paper (holdfast state key): with it any computer can go on from here")
+            say(
+                "Write the recovery key on paper (holdfast state key): you need it to manage the cluster from another computer"
+            )
 
 
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
     """Ask, and carry out what was shown."""
     confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
     build_missing(cluster)
-    with under_way(f"holdfast {operation.command} goes on from there, holdfast status shows how the cluster is now"):
+    with under_way(f"run holdfast {operation.command} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _keep_first_release(cluster), take_over))
 
 

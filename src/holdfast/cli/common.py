@@ -37,9 +37,7 @@ LongFileOption = Annotated[Path, typer.Option("--file", envvar="HOLDFAST_FILE", 
 TimeoutOption = Annotated[
     float, typer.Option("--timeout", min=1, help="Seconds a changed member may take to become healthy.")
 ]
-WithoutOption = Annotated[
-    list[str] | None, typer.Option("--without", help="Leave a host out on purpose; may be given again.")
-]
+WithoutOption = Annotated[list[str] | None, typer.Option("--without", help="Skip this host. May be repeated.")]
 ListsOption = Annotated[
     Path | None,
     typer.Option("--lists", help="Read vulnerability lists from this folder instead of downloading them."),
@@ -191,7 +189,7 @@ def parse_time(option: str, text: str, now: datetime) -> datetime:
         found = datetime.fromisoformat(text)
     except ValueError:
         raise UsageError(
-            f"{option} {text}: no moment; write it like '2026-12-18 14:03:00' or '… 14:03:00+01:00'"
+            f"{option} {text}: not a time; write it like '2026-12-18 14:03:00' or '… 14:03:00+01:00'"
         ) from None
     found = found.astimezone() if found.tzinfo is None else found
     if found > now:

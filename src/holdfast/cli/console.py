@@ -12,7 +12,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-NO_PAGE = "no host serves the page: add metrics: {} under layers, and apply"
+NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 
 
 def console(file: FileOption = CLUSTER_FILE) -> None:
@@ -37,11 +37,11 @@ async def _serve(pages: Mapping[str, WebConsole], connect_to: Connect) -> None:
             continue
         await _stay(wire, host, page)
         return
-    raise RunError("no host that serves the page answers")
+    raise RunError("no host that serves the console answers")
 
 
 async def _stay(wire: Wire, host: str, page: WebConsole) -> None:
     url = f"http://127.0.0.1:{await wire.forward(page.port)}/"
-    say(f"{url} shows the page of {host}, until Ctrl-C")
+    say(f"{url} is the console on {host}; press Ctrl-C to close it")
     webbrowser.open(url)
     await keep_open(wire)

@@ -22,15 +22,13 @@ HTML, MARKDOWN = ".html", ".md"
 
 
 def describe(
-    out: Annotated[
-        Path | None, typer.Argument(help="Where to: a .html or .md file; on standard output when left out.")
-    ] = None,
+    out: Annotated[Path | None, typer.Argument(help="A .html or .md file; by default standard output.")] = None,
     answers: Annotated[
-        Path | None, typer.Option("--answers", help="Other answers than those that init kept beside the file.")
+        Path | None, typer.Option("--answers", help="An answers file to use instead of the one that init saved.")
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write the design document: two pages for whoever decides, then the details for those who run the cluster.
+    """Write the design document: a two-page summary for decision makers, then details for operators.
 
     It is derived from the cluster file, your answers and the latest test results. Write it again after each change.
     """

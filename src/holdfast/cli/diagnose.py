@@ -22,15 +22,16 @@ MOST_LINES = 200_000
 
 
 def diagnose(
-    at: Annotated[str, typer.Option("--at", help="When it was, roughly; by default within the last half hour.")] = "",
+    at: Annotated[
+        str, typer.Option("--at", help="Roughly when it happened; by default within the last half hour.")
+    ] = "",
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
 ) -> None:
-    """Tell what is wrong now and why; then what went wrong first, what followed, what customers noticed, what to do.
+    """Explain what is wrong now, and the last outage: its root cause, its effects on customers, and what to do.
 
-    The second part reads the log lines of all hosts, so the cluster file needs a layer logs. Of several outages it
-    tells the last, or the one nearest to --at; with --at it tells nothing else.
+    Explaining an outage needs a logs layer. With --at, only the outage nearest to that time is explained.
     """
     design, now = open_design(file), datetime.now().astimezone()
     moment = parse_time("--at", at, now) if at else None
@@ -44,7 +45,7 @@ def diagnose(
     except RunError as error:
         if moment:
             raise
-        emit(output, data, Group(*pages, BLANK.text, f"What it was before nobody can tell: {error}"))
+        emit(output, data, Group(*pages, BLANK.text, f"Past outages cannot be explained: {error}"))
         return
     symptoms = [each for engine in design.components.values() for each in engine.diagnostics.symptoms]
     found = diagnosed(lines, symptoms, moment or now)

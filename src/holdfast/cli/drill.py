@@ -13,7 +13,7 @@ from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 
 
 def drill_list(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
-    """List the drills this cluster allows, the known disasters they play, and what cannot be injected here."""
+    """List the drills this cluster allows, the known incidents they reproduce, and what cannot be injected here."""
     design = open_design(file)
     known, missing = scenarios(design), unsupported(design)
     lines = [f"{each.name:<30} {' '.join(each.codes):<8} {each.title}" for each in known]
@@ -34,7 +34,7 @@ def drill_run(
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,
 ) -> None:
-    """Run one drill: load from outside, the fault, its evidence, healing, and what was lost."""
+    """Run one drill: put the cluster under load, inject the fault, undo it, and count what was lost."""
     design = open_design(file)
     scenario = scenario_named(design, name)
     environment = environment_of(file, design)

@@ -104,7 +104,7 @@ class _Application:
         except GateError as error:
             await self._bring(self.design, RESTART_TIMEOUT_S, "rollback")
             return f"refused ({str(error).splitlines()[0]}), and the version before came back by itself"
-        raise RunError("a version without the application became healthy: its health check tells nothing")
+        raise RunError("a version without the application became healthy: its health check proves nothing")
 
     async def apply(self, under_way: UnderWay) -> str:
         """Change a file of the application on every host by hand, then apply the same design."""
@@ -119,7 +119,7 @@ class _Application:
             if done.exit_code:
                 raise RunError(f"{host}: {path} could not be changed: {done.stderr.strip()}")
         await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
-        return f"a changed file on {', '.join(self.files())} was mended"
+        return f"a changed file on {', '.join(self.files())} was repaired"
 
     async def mend(self) -> None:
         """Bring the design of the file back into force and forget what was released in between. Raises RunError."""

@@ -33,9 +33,9 @@ from holdfast.runner.runs import RESULTS, Run
 from holdfast.views.report import html, junit, markdown, summary
 from holdfast.views.svg import topology_svg
 
-HEALED = "what the drill broke is undone, at the latest by its own switch; holdfast status shows whether all is well"
+HEALED = "the drill's faults are undone, at the latest by their timers; holdfast status shows whether all is well"
 SeedOption = Annotated[
-    int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the choices of a run.")
+    int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
 ]
 
 
@@ -52,7 +52,7 @@ def play(file: Path, environment: Environment, scenario: Scenario, seed: int, ou
         suite = Suite("drill", file, seed, folder)
         (record,) = asyncio.run(run_drills(environment, suite, (scenario,), ())).drills
     emit(output, as_json(record), summary(record))
-    say(f"everything about it: {folder.folder}")
+    say(f"full results: {folder.folder}")
     return exit_code(record.verdict)
 
 
@@ -75,9 +75,9 @@ def confirm_by_name(environment: Environment, yes: bool, what: str = "This break
     if yes or environment.hypervisor is not None:
         return
     if not sys.stdin.isatty():
-        raise RunError(f"{what}. These are real servers, and nobody is there to answer: say --yes")
+        raise RunError(f"{what}. These are real servers, and there is no terminal to confirm on: add --yes")
     name = environment.design.spec.name
-    if ask(f"{what}. Type its name ({name}) to go on") != name:
+    if ask(f"{what}. Type its name ({name}) to continue") != name:
         raise RunError("that is not its name; nothing was done")
 
 

@@ -35,7 +35,7 @@ def exec(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Run a command as root on one host, on all, or wherever a role is at this moment.
+    """Run a command as root on one host, on all, or on the hosts that have a role now.
 
     Each line of its output begins with the name of the host. The exit code is the highest of all hosts'; a host that
     does not answer counts as 3, and the others go on without it. Pipes and variables need a shell: sh -c '…'.
@@ -43,7 +43,7 @@ def exec(
     design = open_design(file)
     cluster = cluster_of(file, design)
     hosts = _fixed(design, target) or every_host(target, design, asyncio.run(cluster.status()))
-    with under_way("where the command has begun it may still run"):
+    with under_way("the command may still be running on some hosts"):
         done = asyncio.run(_on_all(cluster, hosts, command, live=output is Format.TEXT))
     if output is Format.JSON:
         data = [{"host": each.host, "exit_code": each.exit_code, "output": list(each.output)} for each in done]

@@ -44,7 +44,7 @@ from holdfast.wire.sql import BulkSession
 COMMAND = "import"
 SHOW_S, CLEAN_S = 0.5, 20.0
 ALL_OR_NOTHING = (
-    "the database has all of the dump or nothing of it, and so has a folder; the same command begins anew"
+    "the dump and each folder were imported completely or not at all; run the same command to start again"
 )
 
 
@@ -80,14 +80,12 @@ class Arrived:
 
 def import_(
     dump: Annotated[
-        Path | None, typer.Argument(help="A dump of the old database, as it is or packed (gz, xz, bz2, zst, zip).")
+        Path | None, typer.Argument(help="A dump of the old database, plain or compressed (gz, xz, bz2, zst, zip).")
     ] = None,
     files: Annotated[
         Path | None, typer.Option("--files", help="The old site's uploads: a folder, a tar or a zip archive.")
     ] = None,
-    into: Annotated[
-        str, typer.Option("--into", help="The folder of the application that gets them, when it has several.")
-    ] = "",
+    into: Annotated[str, typer.Option("--into", help="The target folder, if the application has several.")] = "",
     app: AppOption = "",
     replace: Annotated[bool, typer.Option("--replace", help="Overwrite the existing data, which is lost.")] = False,
     plan: Annotated[
@@ -96,12 +94,12 @@ def import_(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Bring an old site's database and uploads to an application: all of it, or nothing when something fails.
+    """Import an existing site's database and uploads into an application. If anything fails, nothing is imported.
 
-    Reads the whole dump first, says what is in it, and asks. Afterwards it counts what has arrived.
+    It reads the whole dump first, shows what is in it, and asks. Afterwards it counts the rows and files.
     """
     if not (dump or files or plan):
-        raise UsageError("what moves in? Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
+        raise UsageError("nothing to import. Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
     design = open_design(file)
     layer = application(file, design.spec, app)
     # First what costs no time to find out.
@@ -117,7 +115,7 @@ def import_(
         return
     cluster = cluster_of(file, design)
     asyncio.run(_look(cluster, data, found, replace))
-    confirm(f"Bring this to {layer} of cluster {design.spec.name}?", yes)
+    confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
         arrived = asyncio.run(_bring(cluster, data, found, replace))
         _tell(data, found, arrived)
@@ -177,9 +175,9 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
             if size.files:
                 there.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
     if there and not replace:
-        raise UsageError("\n".join((*there, "nothing was changed; --replace puts the new in the place of all this")))
+        raise UsageError("\n".join((*there, "nothing was changed; --replace overwrites all of this")))
     for each in there:
-        say(f"{each}: they will be gone")
+        say(f"{each}: they will be deleted")
 
 
 async def _bring(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> Arrived:
@@ -221,8 +219,8 @@ def _tell(data: Data | None, files: Files | None, arrived: Arrived) -> None:
     """Say what has arrived. Raises RunError when that is not all."""
     show(arrival_lines(data.contents if data else None, arrived.rows, arrived.files, files.size if files else Size()))
     for each in arrived.refused:
-        say(f"the database would not take this, and has all else: {each}")
+        say(f"the database rejected this statement, and imported the rest: {each}")
     same = not data or data.contents.rows == arrived.rows
     if not same or (files and any(size != files.size for size in arrived.files.values())):
-        raise RunError("not all that was sent is there, or more; does the application write already?")
-    say("done: all has arrived. Next: look at the site")
+        raise RunError("the counts differ from what was sent; is the application writing already?")
+    say("done: everything was imported. Next: check the site")

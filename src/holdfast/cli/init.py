@@ -61,7 +61,7 @@ def init(
     ] = None,
     vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
     standby: Annotated[
-        list[str] | None, typer.Option("--standby", help="A server in a second place. May be given again.")
+        list[str] | None, typer.Option("--standby", help="A server at a second site. May be repeated.")
     ] = None,
     answers: Annotated[
         Path | None, typer.Option("--answers", help=f"A file with answers, instead of {ANSWERS_FILE}; - for stdin.")
@@ -83,7 +83,7 @@ def init(
         wanted = interview(dict(wanted.given) if wanted else {})
     own = file.exists() and (not untouched(cluster_text(file)) or (file.parent / ".holdfast/vault.json").exists())
     if (own and named) or (file.exists() and not wanted):
-        raise KnownError(f"{file} is there already, and stays as it is: holdfast check")
+        raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not wanted:
         _write(file, first_file(_cluster_name(file), named or lab_servers(FEWEST)), named)
         return
@@ -171,7 +171,7 @@ def _servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers 
     """Return the servers of the command line. Those without a name get the names of a lab's machines."""
     if not hosts:
         if vip or standby:
-            raise UsageError("--vip and --standby need the servers of the main place: holdfast init ADDRESS...")
+            raise UsageError("--vip and --standby need the servers of the main site: holdfast init ADDRESS...")
         return None
     lab = lab_servers(len(hosts), len(standby))
     return Servers(_named(hosts, lab.hosts), vip and _address(vip), _named(standby, lab.standby))

@@ -81,4 +81,4 @@ def _keys(vault: Vault) -> Iterator[str]:
     if not vault.is_new:
         yield vault.recovery_key
     if sys.stdin.isatty():
-        yield getpass("the cluster's present recovery key: ")
+        yield getpass("the cluster's current recovery key: ")

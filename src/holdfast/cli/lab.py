@@ -29,7 +29,7 @@ def lab_up(
     bare: Annotated[bool, typer.Option("--bare", help="Base packages only: apply installs everything.")] = False,
 ) -> None:
     """Make and start one Debian 13 machine for each host; what is there already stays."""
-    with under_way("holdfast lab up goes on from there, holdfast lab down removes what was made"):
+    with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         new_lab(file, open_design(file), bare).up()
     say("Next: holdfast apply")
 
@@ -57,7 +57,7 @@ def lab_copy(
 
 def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """Remove every machine of the lab and every trace of it; the image cache stays."""
-    with under_way("holdfast lab down goes on from there"):
+    with under_way("run holdfast lab down again to continue"):
         lab_of(file, open_design(file)).down()
     # Real servers may come next: they have other host keys, and know nothing of the lab's own key.
     for path in (_key_file(file), file.resolve().parent / FOLDER / "known_hosts.json"):
@@ -83,10 +83,10 @@ def lab_shell(
 
 
 def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
-    """Undo every fault that a drill left in force under the machines; what is off stays off."""
+    """Undo every fault that a drill left active in the lab. Machines that are off stay off."""
     lab = lab_of(file, open_design(file))
     lab.heal()
-    say(f"nothing that lies under the machines of {lab.plan.name} is broken on purpose")
+    say(f"no injected fault is active in lab {lab.plan.name}")
 
 
 def lab_power_off(names: NamesArgument, file: FileOption = CLUSTER_FILE) -> None:

@@ -44,15 +44,15 @@ def load(
     app: AppOption = "",
     page: Annotated[
         list[str] | None,
-        typer.Option("--page", help="A page that visitors read, such as /search?q=tea; may be given again."),
+        typer.Option("--page", help="A page that visitors read, such as /search?q=tea. May be repeated."),
     ] = None,
     within_s: Annotated[float, typer.Option("--within", min=0.05, help="Seconds an answer may take.")] = 0.5,
     failures: Annotated[
-        bool, typer.Option("--failures", help="Measure it again without each host, one after the other.")
+        bool, typer.Option("--failures", help="Repeat the measurement with each host down in turn.")
     ] = False,
     rate_per_s: Annotated[
         float | None,
-        typer.Option("--rate", min=0.1, help="Hold so many requests a second instead, and count those that fail."),
+        typer.Option("--rate", min=0.1, help="Hold this many requests a second instead, and count failures."),
     ] = None,
     for_s: Annotated[
         float | None, typer.Option("--for", min=1, help=f"Seconds for which --rate is held; {FOR_S:g} unless given.")
@@ -62,11 +62,11 @@ def load(
 ) -> None:
     """Raise the number of visitors until they wait too long; say how many are served, and name the bottleneck.
 
-    It ends as soon as answers come late. With --rate it goes on, also while a server dies or another command works.
+    It stops as soon as responses are too slow. With --rate it continues, even while a server dies or an apply runs.
     Visitors of the sample shop also order.
     """
     if rate_per_s and failures:
-        raise UsageError("--rate and --failures do not go together: with --rate, you make the failure yourself")
+        raise UsageError("--rate and --failures cannot be combined: with --rate, cause the failure yourself")
     if for_s and not rate_per_s:
         raise UsageError("--for says how long a rate is held: give --rate, too")
     design = open_design(file)
@@ -89,7 +89,7 @@ def load(
         finally:
             await door.close()
 
-    over = "the visitors are gone; holdfast status shows whether all is well"
+    over = "the load test has stopped; holdfast status shows whether all is well"
     # A rate is held beside other commands; a search for the limit has the cluster to itself.
     opened = recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, over)
     with opened as run:
@@ -101,7 +101,7 @@ def load(
         run.write(RESULTS["load"], data | figures)
     emit(output, data | figures, lines)
     if environment.hypervisor:
-        say("These machines share the processors of this computer, with the visitors. Servers of their own do more.")
+        say("The lab's machines share this computer's processors with the load generator. Real servers do more.")
 
 
 async def _stay(visitors: Visitors, rate_per_s: float, duration_s: float) -> Tally:
@@ -130,4 +130,4 @@ def _visited(file: Path, design: Design, name: str) -> Application:
     for each in applications(design, authority_file(file)):
         if each.name == meant:
             return each
-    raise UsageError(f"{meant} is behind no floating address: nobody can visit it from here")
+    raise UsageError(f"{meant} has no floating address, so it cannot be reached from here")

@@ -31,7 +31,9 @@ def logs(
     level: Annotated[str, typer.Option("--level", help="Minimum severity: error, warning, …")] = "debug",
     since: Annotated[str, typer.Option("--since", help="Start: 90s, 15m, 2h or 3d ago, or a time.")] = "",
     until: Annotated[str, typer.Option("--until", help="End, in the same format.")] = "",
-    lines: Annotated[int, typer.Option("--lines", "-n", min=1, help="How many at most, the newest.")] = 100,
+    lines: Annotated[
+        int, typer.Option("--lines", "-n", min=1, help="Show at most this many of the newest lines.")
+    ] = 100,
     file: LongFileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
     without: WithoutOption = None,
@@ -81,7 +83,7 @@ def units_of(design: Design, name: str) -> tuple[str, ...]:
     found = tuple(sorted({part.name for part in parts if isinstance(part, Unit) and part.running}))
     if not found:
         known = sorted({*design.spec.layers, *(member.component for member in design.members)})
-        raise UsageError(f"--app {name}: nothing of that name writes lines; known: {', '.join(known)}")
+        raise UsageError(f"--app {name}: no layer or component has that name; known: {', '.join(known)}")
     return found
 
 

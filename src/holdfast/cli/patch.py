@@ -33,9 +33,7 @@ from holdfast.wire.base import Wire
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
 _TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may be silent."
-_ALL_HOSTS = (
-    "nothing was changed: patching takes a host away, so all must be there. If one is rebooting, try again soon"
-)
+_ALL_HOSTS = "nothing was changed: patching takes one host out of service, so all must be up"
 
 
 def patch(
@@ -56,7 +54,7 @@ def patch(
 ) -> None:
     """Install security updates, one host after the other.
 
-    Each host hands over its roles, installs, and restarts its services or reboots. The next one begins when the
+    Each host switches over, installs, and restarts its services or reboots. The next one begins when the
     cluster is healthy again. A host that does not come back healthy stops the run.
     """
     names = tuple(packages or ())
@@ -68,7 +66,7 @@ def patch(
     known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
     for name, why in known.why.items():
         since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""
-        say(f"which holes are exploited or remote is unknown{since} ({why})")
+        say(f"no data on exploited or remote vulnerabilities{since} ({why})")
     order = Order(datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s)
     steps = asyncio.run(_plan(cluster, order, names, everything, known))
     for step in steps:

@@ -20,7 +20,7 @@ def plan(
     diffs: Annotated[bool, typer.Option("--diff/--no-diff", help="Show what changes inside files.")] = True,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show every single part.")] = False,
     exit_code: Annotated[
-        bool, typer.Option("--exit-code", help="End with 6 when there is something to change, with 0 when not.")
+        bool, typer.Option("--exit-code", help="Exit with 6 if there are changes, and with 0 if not.")
     ] = False,
     without: WithoutOption = None,
 ) -> None:

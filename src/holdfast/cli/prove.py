@@ -28,7 +28,7 @@ from holdfast.views.report import matrix
 def prove(
     file: FileOption = CLUSTER_FILE,
     full: Annotated[bool, typer.Option("--full/--fast", help="Every drill, or the dozen that matter most.")] = False,
-    only: Annotated[list[str] | None, typer.Option("--only", help="Only these drills; may be given again.")] = None,
+    only: Annotated[list[str] | None, typer.Option("--only", help="Only these drills. May be repeated.")] = None,
     seed: SeedOption = None,
     output: OutputOption = Format.TEXT,
     yes: YesOption = False,

@@ -69,7 +69,7 @@ def release_rollback(
     line = Releases.beside(file).line(layer)[:-1]
     if not line:
         raise RunError("there is no earlier release to go back to")
-    say(f"the release before the present one is {line[-1][:12]}")
+    say(f"the previous release is {line[-1][:12]}")
     _roll(_cluster_at(file, spec, layer, line, timeout_s), layer, line, lambda: None, yes)
 
 
@@ -114,9 +114,7 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
     confirm(f"Put release {line[-1][:12]} of {whose} live?", yes)
     build_missing(cluster)
     back = f"holdfast release rollback{release_word(spec, layer)}"
-    with under_way(
-        f"holdfast release goes on with it, {back} goes back; a before_release that runs comes to its end"
-    ):
+    with under_way(f"run holdfast release to continue, or {back} to go back; a running before_release will finish"):
         try:
             asyncio.run(cluster.apply(plan, "release", choose))
         except RunError as error:

@@ -1,4 +1,4 @@
-"""The verb that puts empty servers into the place of dead ones."""
+"""The verb that replaces dead servers with empty ones."""
 
 import asyncio
 from typing import Annotated
@@ -53,7 +53,7 @@ def replace(
         origin = "none of the old servers is left: the databases come from their backups"
     else:
         refuse_irreplaceable(design, hosts, cluster_of(file, design, timeout_s, without=hosts))
-        origin = "their members join the others anew, and data is copied from those"
+        origin = "their members rejoin the cluster and copy the data from the others"
     for host in hosts:
         where = address_of(file, design.spec, host)
         accept_host_key(where, asyncio.run(shown_key(where)), host_key or [], yes)
@@ -84,7 +84,7 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
     """Raise RunError when there is nothing that new servers could go on with: no backups, or no key to them."""
     if not design.state_copies():
         raise RunError(
-            "none of the old servers would be left, and the file names no storage elsewhere that has their data"
+            "none of the old servers would be left, and the file names no off-site storage that has their data"
         )
     if not vault.path.exists():
         raise RunError("this folder does not know the key of the backups: holdfast join gets it")
@@ -97,12 +97,14 @@ def accept_host_key(where: Address, key: HostKey, expected: list[str], yes: bool
         raise RunError(f"{where.host} ({where.address}) shows the SSH host key {key.fingerprint}, not {shown}")
     known = KnownKeys(where.known_keys)
     if known.get(where.address) == key.line:
-        say(f"{where.host} shows the SSH host key that is known: an interrupted replacement goes on")
+        say(f"{where.host} shows the SSH host key that is known: continuing an interrupted replacement")
         return
     if not expected:
         say(f"the machine at {where.address} shows the SSH host key {key.fingerprint}")
         say("on its own console, for comparison: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
         if yes:
-            raise RunError(f"--yes accepts no key unseen: if it is the right one, add --host-key {key.fingerprint}")
+            raise RunError(
+                f"--yes does not accept an unverified key: if it is the right one, add --host-key {key.fingerprint}"
+            )
         confirm(f"Is that the new {where.host}?", yes=False)
     known.learn(where.address, key.line)

@@ -19,7 +19,7 @@ def restart(
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
-    """Restart the members of a layer, one after the other, each when the one before is healthy."""
+    """Restart the members of a layer, one at a time, each when the previous one is healthy."""
     design = open_design(file)
     component = design.serving(layer)
     if not component:

@@ -48,26 +48,26 @@ from holdfast.wire.base import Address
 
 def restore(
     to: Annotated[
-        str, typer.Option("--to", help="A moment: '2026-12-18 14:03:00', in this computer's time zone or +HH:MM.")
+        str, typer.Option("--to", help="Recovery target: '2026-12-18 14:03:00', in local time or with +HH:MM.")
     ] = "",
     before_drop: Annotated[
-        bool, typer.Option("--before-drop", help="Right before a table or database was dropped or emptied last.")
+        bool, typer.Option("--before-drop", help="Just before the last DROP or TRUNCATE of a table or database.")
     ] = False,
     latest: Annotated[bool, typer.Option("--latest", help="The newest state that the backups have.")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="The state before the last restore.")] = False,
     beside: Annotated[
-        bool, typer.Option("--beside", help="Restore a copy to look into; the database itself stays as it is.")
+        bool, typer.Option("--beside", help="Restore a separate copy to inspect; production is not changed.")
     ] = False,
     table: Annotated[
         str,
-        typer.Option("--table", help="Bring only this table back into the running database; nothing is overwritten."),
+        typer.Option("--table", help="Restore only this table into the running database; nothing is overwritten."),
     ] = "",
     database: Annotated[
         str,
         typer.Option("--database", help="Restore only this database; with --table, the table's database."),
     ] = "",
     layer: Annotated[
-        str, typer.Option("--layer", help="The layer whose data goes back; for an application, its files.")
+        str, typer.Option("--layer", help="The layer to restore; for an application, its files.")
     ] = "database",
     missing: Annotated[
         bool,
@@ -85,10 +85,10 @@ def restore(
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
 ) -> None:
-    """Bring a whole database cluster back to an earlier moment. Run it again when it was interrupted.
+    """Restore a database to an earlier time (point-in-time recovery). Run it again if it was interrupted.
 
-    Shows first what is lost: all that was written after that moment. The backups keep it, and --undo returns to it.
-    With --table or --database only that comes back, and everything else stays as it is.
+    It first shows what is lost: all writes after the recovery target. The backups keep them; --undo restores them.
+    With --table or --database, only that is restored, and nothing else changes.
     """
     wanted, words = _wanted(to, before_drop, latest, undo, datetime.now().astimezone())
     if beside and (table or database):
@@ -102,7 +102,7 @@ def restore(
         _bring_files_back(cluster, shlex.join(command), files, layer, wanted, keep_release, yes)
         return
     if missing:
-        raise UsageError(f"--missing is for files, and {layer} is none of the applications that have some")
+        raise UsageError(f"--missing is for files, and {layer} is not an application with files")
     asked = ("restore", "--layer", layer, *words, *((KEEP,) if keep_release else ()))
     _bring_data_back(cluster, layer, asked, wanted, beside, (database, table), keep_release, yes)
 
@@ -148,7 +148,7 @@ def _restore_all(cluster: Cluster, operation: Operation, moment: Moment, layer: 
     say(consequence(moment, layer))
     show_and_perform(cluster, operation, yes)
     back = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
-    say(f"done: {layer} is restored. The way back to the state before: {back}. Next: holdfast status")
+    say(f"done: {layer} is restored. To undo this: {back}. Next: holdfast status")
 
 
 def _bring_files_back(
@@ -157,7 +157,7 @@ def _bring_files_back(
     at = None if wanted in (LATEST, UNDO) else datetime.fromisoformat(wanted)
     fits = release_steps(cluster, cluster.design.serving(layer), at, keep_release)
     show_and_perform(cluster, Operation(command, (*files, *fits)), yes)
-    say(f"done. The way back to the files before: holdfast restore --layer {layer} --undo")
+    say(f"done. To undo this: holdfast restore --layer {layer} --undo")
 
 
 def _restore_beside(
@@ -169,7 +169,7 @@ def _restore_beside(
     show(step_lines(copy.task))
     perform(cluster, Operation(command, (copy.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
-    say(f"done: the copy runs. Enter it with\n  {entered(address, copy.enter)}")
+    say(f"done: the copy is running. Connect to it with\n  {entered(address, copy.enter)}")
 
 
 def _give_back(
@@ -190,7 +190,7 @@ def _give_back(
 
 def _refuse_unfinished(moment: Moment) -> None:
     if not moment.target:
-        raise RunError("a restore has not ended yet: give the same command again, or give it up with --undo")
+        raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
 def entered(where: Address, command: tuple[str, ...]) -> str:
@@ -205,7 +205,7 @@ def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime)
     """Return what is wanted as an engine takes it, and as words of the command line."""
     given = [word for word, is_wanted in ((BEFORE_DROP, before_drop), (LATEST, latest), (UNDO, undo)) if is_wanted]
     if len(given) + bool(to) != 1:
-        raise UsageError("say which moment: one of --to '2026-12-18 14:03:00', --before-drop, --latest and --undo")
+        raise UsageError("choose one recovery target: --to '2026-12-18 14:03:00', --before-drop, --latest or --undo")
     if given:
         return given[0], (f"--{given[0]}",)
     moment = parse_time("--to", to, now).isoformat()
@@ -228,17 +228,17 @@ def refuse_unreachable(wanted: str, places: list[Backups]) -> None:
     if not oldest:
         raise RunError("\n".join(f"{each.place} has no backup: {each.problem}" for each in places))
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
-        raise RunError(f"the oldest backup is of {both(min(oldest))}: nothing before it can be restored")
+        raise RunError(f"the oldest backup is from {both(min(oldest))}: nothing before it can be restored")
 
 
 def consequence(moment: Moment, layer: str) -> str:
     """Say which moment it is, and what that costs."""
-    begun = f"the restore that was begun at {both(moment.begun)} goes on: " if moment.begun else ""
+    begun = f"continuing the restore begun at {both(moment.begun)}: " if moment.begun else ""
     goes = f"{begun}{layer} goes back to {described(moment)}"
     if moment.at is None:
         return goes
     ago = datetime.now(UTC) - moment.at
-    return f"{goes}\nwhat was written since then ({_long(ago.total_seconds())}) is lost to it; the backups keep it"
+    return f"{goes}\nwhat was written since then ({_long(ago.total_seconds())}) will be removed; the backups keep it"
 
 
 def described(moment: Moment) -> str:

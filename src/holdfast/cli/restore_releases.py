@@ -63,17 +63,17 @@ def in_words(
     layer: str, known: Mapping[str, datetime], at: datetime | None, line: tuple[str, ...], keep: bool
 ) -> str:
     """Say which releases went live after a moment, and which one fits the data then."""
-    again = "what its release does before it is live is done again where it is missing"
+    again = "its before_release runs again where needed"
     if at is None or not (
         later := sorted((each for each in known if known[each] > at), key=lambda each: known[each])
     ):
-        return f"{layer} fits its data: {again}"
+        return f"{layer} is matched to its data: {again}"
     before = [each for each in known if known[each] <= at]
     former = max(before, key=lambda each: known[each], default="")
     went = " and ".join(f"{each[:12]} ({known[each].astimezone():%Y-%m-%d %H:%M:%S})" for each in later)
     since = f"release {went} of {layer} went live after that moment"
     if line[-1:] and line[-1] in before:
-        return f"{since}; the present one, {line[-1][:12]}, fits the data"
+        return f"{since}; the current one, {line[-1][:12]}, matches the data"
     if keep or former not in line:
         return f"{since}: {again}"
-    return f"{since}: {layer} goes back to {former[:12]}, which fits the data ({KEEP}: it stays, and {again})"
+    return f"{since}: {layer} goes back to {former[:12]}, which matches the data ({KEEP}: it stays, and {again})"

@@ -21,7 +21,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.views.tables import plan_lines
 
-GO_ON = "holdfast rotate goes on from there; old secrets are valid until it has ended"
+GO_ON = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
 
 
 def rotate(
@@ -43,7 +43,7 @@ def rotate(
     if new_key and os.environ.get(KEY_VARIABLE):
         raise UsageError(
             f"{KEY_VARIABLE} is set, as in a CI job, and a new recovery key would be lost with the job's folder: "
-            "say --keep-recovery-key, or unset the variable if this is your own computer"
+            "add --keep-recovery-key, or unset the variable if this is your own computer"
         )
     rest = asyncio.run(cluster.plan())
     require_all_hosts(
@@ -79,7 +79,7 @@ def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
     for phase, components in rotation.restarts(design).items():
         yield rotation.AIMS[phase]
         if components:
-            yield f"  restarts one member at a time, a leader after it has handed over: {', '.join(components)}"
+            yield f"  restarts one member at a time, a leader after a switchover: {', '.join(components)}"
     yield from _left_alone(cluster)
 
 

@@ -14,7 +14,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.parts import given
 
 NameArgument = Annotated[str, typer.Argument(help="The variable, in capital letters.")]
-NEXT = "holdfast apply brings it to the servers, one after the other"
+NEXT = "holdfast apply rolls it out to the servers, one at a time"
 
 
 def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUSTER_FILE) -> None:
@@ -24,7 +24,7 @@ def secret_set(name: NameArgument, app: AppOption = "", file: FileOption = CLUST
     """
     text = getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.read()
     if not text.strip() or "\0" in text:
-        raise UsageError(f"no value for {name} came in: nothing was changed")
+        raise UsageError(f"no value was given for {name}: nothing was changed")
     layer = _keep(file, app, name, text.rstrip("\r\n"))
     say(f"{layer} gets {name}: {NEXT}")
 
@@ -52,7 +52,9 @@ def _keep(file: Path, app: str, name: str, text: str) -> str:
     design = open_design(file)
     layer = application(file, design.spec, app)
     if not re.fullmatch("[A-Z_][A-Z0-9_]*", name):
-        raise UsageError(f"{name!r} is no name for a variable: capital letters, digits and _, as in STRIPE_KEY")
+        raise UsageError(
+            f"{name!r} is not a valid variable name: use capital letters, digits and _, as in STRIPE_KEY"
+        )
     vault = cluster_of(file, design).vault
     vault.give(given(layer, name).name, text)
     vault.save()

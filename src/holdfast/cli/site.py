@@ -17,7 +17,7 @@ from holdfast.runner.site_switch import keepers, switch
 
 
 def site_switch(
-    to: Annotated[str, typer.Argument(help="The site that shall be in charge.")],
+    to: Annotated[str, typer.Argument(help="The site to put in charge.")],
     lost: Annotated[str, typer.Option("--lost", help="The other site, if it is off: do not wait for its data.")] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,

@@ -15,4 +15,4 @@ def state_key(file: FileOption = CLUSTER_FILE) -> None:
     if vault.changed:
         # Made just now, for a cluster that an older version applied.
         vault.save()
-        say("the servers keep nothing yet that it opens: holdfast apply brings that there")
+        say("the servers have no state yet that this key opens: run holdfast apply")

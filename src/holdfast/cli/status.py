@@ -27,7 +27,7 @@ HEALTH_CODES = {
 def status(
     file: FileOption = CLUSTER_FILE,
     output: OutputOption = Format.TEXT,
-    watch: Annotated[bool, typer.Option("--watch", "-w", help="Go on until Ctrl-C.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until Ctrl-C.")] = False,
     without: WithoutOption = None,
 ) -> None:
     """Show the state of every member. Exit code 0 healthy, 3 degraded or down, 4 unsafe, 5 unknown."""

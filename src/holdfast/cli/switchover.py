@@ -23,7 +23,7 @@ def switchover(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
 ) -> None:
-    """Move the leading role to another host in a planned way."""
+    """Move the leader to another host (a planned switchover)."""
     design = open_design(file)
     component = _leading_engine(design, layer)
     cluster = cluster_of(file, design, timeout_s)

@@ -80,7 +80,7 @@ def confirm(question: str, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        raise KnownError(f"{question} Nobody is there to answer: nothing was changed; say --yes.")
+        raise KnownError(f"{question} There is no terminal to confirm on, so nothing was changed; add --yes.")
     try:
         answer = ask(f"{question} [y/N]")
     except KeyboardInterrupt:

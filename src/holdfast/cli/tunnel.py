@@ -29,7 +29,7 @@ def tunnel(
 ) -> None:
     """Open a tunnel to an application's database or cache. It always reaches the current leader.
 
-    Without a command the address is printed, with its password, and good until Ctrl-C. A command finds it in
+    Without a command the URL is printed, with its password, and works until Ctrl-C. A command finds it in
     DATABASE_URL or CACHE_URL, and the tunnel closes when it exits.
     """
     if what not in VARIABLES:
@@ -66,6 +66,6 @@ async def _use(wire: Wire, url: str, variable: str, command: list[str]) -> int:
             raise RunError(f"{command[0]}: {error.strerror}") from None
         return await process.wait()
     out.print(url, markup=False, highlight=False, soft_wrap=True)
-    say("good until Ctrl-C")
+    say("press Ctrl-C to close the tunnel")
     await keep_open(wire)
     return 0

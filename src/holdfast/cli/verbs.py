@@ -22,8 +22,8 @@ FIRST, LOOK, CHANGE, PROVE = "First steps", "Look", "Change", "Try it out"
 AFTER_CTRL_C = {
     FIRST: "nothing was changed on any server",
     LOOK: "nothing was changed",
-    CHANGE: "holdfast status shows how the cluster is now",
-    PROVE: "holdfast lab status shows which machines are on, holdfast lab heal undoes what is broken on purpose",
+    CHANGE: "holdfast status shows the cluster's state",
+    PROVE: "holdfast lab status shows which machines are on, holdfast lab heal undoes injected faults",
 }
 
 
@@ -95,7 +95,7 @@ VERBS = {
         ("holdfast topology", "holdfast topology --live --svg cluster.svg", "holdfast topology --svg - >cluster.svg"),
     ),
     "history": Verb(LOOK, "Who did what to the cluster, and when.", ("holdfast history", "holdfast history 3f9c2a")),
-    "backup": Verb(LOOK, "Which backups there are, and how far back they reach; make one now."),
+    "backup": Verb(LOOK, "List, check, take and test backups."),
     "backup list": Verb(
         LOOK,
         "The period that each database can be restored to.",
@@ -103,12 +103,12 @@ VERBS = {
     ),
     "backup check": Verb(
         LOOK,
-        "Whether all is well with the backups: exit code 0, or 3.",
+        "Check the backups: exit code 0 if all is well, else 3.",
         ("holdfast backup check",),
     ),
-    "backup run": Verb(CHANGE, "Make a full backup in every place now.", ("holdfast backup run",)),
+    "backup run": Verb(CHANGE, "Take a full backup to every repository now.", ("holdfast backup run",)),
     "backup prove": Verb(
-        CHANGE, "Restore a backup beside production and read all of it.", ("holdfast backup prove",)
+        CHANGE, "Test that a backup can be restored, beside production.", ("holdfast backup prove",)
     ),
     "logs": Verb(
         LOOK,
@@ -130,10 +130,10 @@ VERBS = {
         ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
     ),
     "console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
-    "alert": Verb(LOOK, "What is wrong now, as people were told; try whether they are."),
+    "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(
         LOOK,
-        "The alerts in force, and what to do.",
+        "The firing alerts, and what to do.",
         ("holdfast alert list", "holdfast alert list -o json"),
     ),
     "alert test": Verb(LOOK, "Send a test alert.", ("holdfast alert test",)),
@@ -148,7 +148,7 @@ VERBS = {
     ),
     "switchover": Verb(
         CHANGE,
-        "Move the lead of the database or the cache in a planned way.",
+        "Move the database or cache leader to another host.",
         ("holdfast switchover", "holdfast switchover --to b", "holdfast switchover --layer cache"),
     ),
     "site": Verb(CHANGE, "Have the second site take over, or hand back."),
@@ -175,13 +175,13 @@ VERBS = {
     ),
     "restore": Verb(
         CHANGE,
-        "Bring a database back to an earlier moment.",
+        "Point-in-time recovery of a database, a table or files.",
         (
             "holdfast restore --before-drop",
             "holdfast restore --to '2026-12-18 14:03:00'",
             "holdfast restore --undo               # back to the state before the restore",
             "holdfast restore --before-drop --table orders   # only that, into the running database",
-            "holdfast restore --before-drop --beside         # a copy to look into",
+            "holdfast restore --before-drop --beside         # a separate copy to inspect",
             "holdfast restore --layer app --to '2026-12-18 14:03:00' --missing   # files that were deleted",
         ),
     ),
@@ -246,7 +246,7 @@ VERBS = {
     "state key": Verb(CHANGE, "Print the recovery key, to be kept on paper.", ("holdfast state key",)),
     "exec": Verb(
         CHANGE,
-        "Run a command on a host, on all, or wherever a role is.",
+        "Run a command on a host, on all, or on the hosts with a role.",
         (
             "holdfast exec leader -- df -h /var/lib",
             "holdfast exec all -- uptime",
@@ -267,7 +267,7 @@ VERBS = {
         "Enter a machine as root, without SSH.",
         ("sudo holdfast lab shell a", "sudo holdfast lab shell a -- journalctl -b"),
     ),
-    "lab heal": Verb(PROVE, "Undo every fault that a drill left under the machines.", ("sudo holdfast lab heal",)),
+    "lab heal": Verb(PROVE, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
     "lab power": Verb(PROVE, "The power switch of each machine."),
     "lab power off": Verb(PROVE, "Cut the power of machines.", ("sudo holdfast lab power off a b",)),
     "lab power on": Verb(PROVE, "Switch machines on again.", ("sudo holdfast lab power on a b",)),

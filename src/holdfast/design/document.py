@@ -120,7 +120,7 @@ def _host_kind(value: Any) -> str:
 
 _DURATION_SCHEMA = {"type": ["string", "number"], "pattern": f"^{DURATION}$", "minimum": 0}
 Duration = Annotated[float, PlainValidator(seconds), WithJsonSchema(_DURATION_SCHEMA)]
-Rto = Annotated[Duration, AfterValidator(_positive("no failover takes no time"))]
+Rto = Annotated[Duration, AfterValidator(_positive("every failover takes some time"))]
 StopAfter = Annotated[Duration, AfterValidator(_positive("every drill would be stopped at once"))]
 Network = Annotated[IPv4Network, PlainValidator(network), WithJsonSchema({"type": "string"})]
 _DURABILITIES = [*map(str, Durability), *(f"maximum {each}" for each in Durability)]

@@ -215,7 +215,7 @@ def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
             if key.exists():
                 yield Problem(("ssh", "key"), f"ssh.key: {what}", error.hint)
             else:
-                yield Finding(f"{what}: no server can be entered with it", "ssh.key", error.hint)
+                yield Finding(f"{what}: it cannot be used to log in", "ssh.key", error.hint)
 
 
 def cluster_text(path: Path) -> str:
@@ -241,7 +241,7 @@ def _piped() -> bytes:
     """Standard input can be read once, and one verb may need its file several times."""
     content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
-        raise _refusal(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; a cluster file has at most that")
+        raise _refusal(STDIN, f"more than {MAX_FILE_BYTES} bytes came in; that is the limit for a cluster file")
     return content
 
 
@@ -366,7 +366,7 @@ def _file_digest(path: Path) -> str:
 
 def _similar(path: Path) -> str:
     if path.is_symlink():
-        return "it is a link that leads nowhere"
+        return "it is a broken symbolic link"
     if "~" in path.parts:
         return "write the whole path: only a shell knows ~"
     names = [each.name for each in path.parent.iterdir()] if path.parent.is_dir() else []
@@ -390,8 +390,11 @@ def _mode(root: Path, path: Path) -> int:
     if stat.S_ISLNK(found):
         target = Path(os.path.normpath(path.parent / path.readlink()))
         if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):
-            raise SourceError(f"holds a link that leaves it: {name}", "copy what it points to into the directory")
+            raise SourceError(
+                f"contains a symbolic link that points outside it: {name}",
+                "copy what it points to into the directory",
+            )
         return LINK_MODE
     if not stat.S_ISREG(found):
-        raise SourceError(f"holds something that is no file: {name}", "remove it")
+        raise SourceError(f"contains something that is not a regular file: {name}", "remove it")
     return 0o755 if found & stat.S_IXUSR else 0o644

@@ -36,7 +36,7 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     data = yamltext.plain(root)
     if not any(nearest(key, ("name", "hosts", "layers")) for key in data):
         needs = "it needs name, hosts and layers at the top"
-        raise SpecError([Located(file, 1, 1, "this is no cluster file", needs)])
+        raise SpecError([Located(file, 1, 1, "this is not a cluster file", needs)])
     found = draft(data, known)
     sources, unread = _sources(found.spec, known, data, read_source)
     sites = found.spec.by_site

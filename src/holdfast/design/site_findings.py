@@ -17,11 +17,13 @@ def site_findings(design: Design) -> Iterator[Finding]:
         yield from _without_backups(spec.at(name), name, other)
         yield from _fragile(spec.at(name), name)
     if spec.of_kind("edge") and not spec.entry.announce:
-        what = "when a site is lost, customers keep going to its address until somebody leads them elsewhere"
+        what = "when a site is lost, customers keep going to its address until you redirect them"
         yield Finding(what, "sites", "set announce in the edge layer")
     yield from _losses(spec, first, second)
     ports = ", ".join(f"{port}/{protocol}" for port, protocol in _ports_between(design))
-    yield Finding(f"they connect to each other at {ports}", "sites", "let these pass both ways, without NAT", "info")
+    yield Finding(
+        f"they connect to each other at {ports}", "sites", "allow these in both directions, without NAT", "info"
+    )
 
 
 def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:

@@ -75,5 +75,5 @@ def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -
         yield Fault(("sites", second.name), message, "for racks in one network, use zone instead", on_key=True)
     for layer in spec.layers.values():
         if not components[layer.engine].two_sites:
-            message = f"layer {layer.written} ({layer.engine}) cannot follow to a second site yet"
+            message = f"layer {layer.written} ({layer.engine}) cannot be replicated to a second site yet"
             yield Fault(("layers", layer.written), message, "remove the layer, or the second site", on_key=True)

@@ -213,8 +213,8 @@ def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
             layer = target.contexts[target.of(component)[0]].layer.name
             yield (
                 f"the history of layer {layer} is on {_names(places)} only, and it would move away from there. "
-                f"Name its places in layers.{layer}, keep one of the old ones among them, and apply. Drop that one "
-                "when the new places reach back far enough"
+                f"Name its hosts in layers.{layer}, keep one of the old ones among them, and apply. Drop that one "
+                "when the new hosts have enough history"
             )
 
 

@@ -227,7 +227,7 @@ def _cause(text: str, stop: _Stop) -> tuple[Mark, str, str] | None:
     before = lines[above[-1] - 1] if above else ""
     if stop.misread and before and not _ENTRY.search(before):
         column = len(before) - len(before.lstrip()) + 1
-        return Mark(above[-1], column), "this line is no 'key: value'", "a colon and a space stand behind each key"
+        return Mark(above[-1], column), "this line is not 'key: value'", "put a colon and a space after each key"
     return None
 
 
@@ -329,7 +329,7 @@ class _Builder:
     def _scalar(self, event: ScalarEvent, at: Mark) -> Node:
         text = _whole(event.value)
         if found := _FORBIDDEN.search(text):
-            self.faults.append((at, f"the character U+{ord(found[0]):04X} can stand in no value", "remove it"))
+            self.faults.append((at, f"the character U+{ord(found[0]):04X} is not allowed in a value", "remove it"))
             return Node(at, "")
         return Node(at, scalar(text) if event.style is None else text)
 
@@ -379,4 +379,4 @@ class _Builder:
     def _count(self, at: Mark, more: int) -> None:
         self._nodes += more
         if self._nodes > MAX_NODES:
-            raise _Stop(at, f"more than {MAX_NODES} values: this is no cluster file")
+            raise _Stop(at, f"more than {MAX_NODES} values: this is not a cluster file")

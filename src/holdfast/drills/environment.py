@@ -39,7 +39,7 @@ def obstacle(scenario: Scenario, environment: Environment) -> str:
     for planned in scenario.faults:
         fault = environment.faults[planned.fault]
         if fault.needs and environment.hypervisor is None:
-            return f"{fault.name} needs what lies under the machines ({', '.join(fault.needs)}): only a lab has it"
+            return f"{fault.name} needs control of the hypervisor ({', '.join(fault.needs)}): only a lab has it"
         for need in fault.needs:
             if environment.hypervisor and (why := environment.hypervisor.lacks(need)):
                 return why

@@ -75,7 +75,7 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         old_side_acked_s=old_side_acked_s(drill),
         whole_after_s=drill.whole_after_s,
         by_hand=drill.maintenance.left
-        or ("" if drill.whole_after_s is not None else "it was not whole in time; nothing was done by hand"),
+        or ("" if drill.whole_after_s is not None else "it did not recover in time without help"),
         diagnosis="; ".join(drill.diagnoses),
         repeat=repeat,
     )
@@ -274,7 +274,7 @@ def maintenance_ends(scenario: Scenario, maintenance: MaintenanceResult) -> tupl
         found.append(Promise(f"the {name} comes to its end", "done", maintenance.text, verdict))
     elif maintenance.failed and not maintenance.begun:
         found.append(
-            Promise(f"the {name} is under way when the fault faults", "begun", maintenance.text, Verdict.UNKNOWN)
+            Promise(f"the {name} is under way when the fault strikes", "begun", maintenance.text, Verdict.UNKNOWN)
         )
     if maintenance.left:
         found.append(Promise(f"nothing of the {name} is left", "nothing", maintenance.left, Verdict.BROKEN))
@@ -309,9 +309,9 @@ def becomes_whole(drill: DrillRun) -> Promise:
     """Return whether the cluster healed itself after the faults were undone."""
     limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
     if drill.whole_after_s is None:
-        return Promise("the cluster becomes whole by itself", limit, drill.stopped or "not whole", Verdict.BROKEN)
+        return Promise("the cluster recovers by itself", limit, drill.stopped or "not whole", Verdict.BROKEN)
     verdict = Verdict.KEPT if drill.whole_after_s <= drill.scenario.settle_s else Verdict.BROKEN
-    return Promise("the cluster becomes whole by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
+    return Promise("the cluster recovers by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
 
 
 def worst(verdicts: Iterable[Verdict]) -> Verdict:

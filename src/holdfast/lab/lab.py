@@ -103,7 +103,7 @@ class Lab:
         stopped = [*slow_link.stop_all(name, hosts), *freezer.thaw_all(name, hosts)]
         undone = [*stopped, *slow_disk.free_all(name, hosts), *partitions.remove_all(name)]
         if undone:
-            self._say(f"faults were left in force and are undone: {', '.join(undone)}")
+            self._say(f"undid faults that were still active: {', '.join(undone)}")
 
     def _place(self) -> Path:
         return LABS / self.plan.name

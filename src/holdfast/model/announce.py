@@ -16,7 +16,7 @@ class Announce(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     command: ShellCommand | None = Field(
-        default=None, description="Shell command that leads customers to the host on which it runs."
+        default=None, description="Shell command that directs traffic to the host on which it runs."
     )
     dry_run: ShellCommand | None = Field(
         default=None, description="Shell command that changes nothing, and fails when the key no longer works."

@@ -94,7 +94,7 @@ def network(value: str) -> str:
         message = f"must be an address or a network such as 10.0.0.5 or 10.0.0.0/24, not {shown(value)}"
         raise WordError(message) from None
     if not found.prefixlen:
-        raise WordError(f"must name somebody; {found} is everybody")
+        raise WordError(f"must be narrower; {found} matches every address")
     if "/" in value and ip_address(value.partition("/")[0]) != found.network_address:
         raise WordError(f"must be a network, and {shown(value)} is an address in one", f"write {found}")
     return str(found)

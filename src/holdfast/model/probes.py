@@ -135,7 +135,7 @@ def reading_of(probe: Probe, output: Output) -> Reading:
 
 def _timed_out(probe: Probe) -> Reading:
     """A busy host is late as well: silence proves nothing, and neither does half an answer."""
-    why = f"the probe '{probe.name}' timed out: what it asks hangs, or the host is too busy"
+    why = f"the probe '{probe.name}' timed out: the service hangs, or the host is too busy"
     return Reading(State.UNKNOWN, reason=why, remedy=_journal(probe.units), timed_out=True)
 
 
@@ -148,7 +148,7 @@ def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
     if reading.remedy or reading.state not in (State.DEGRADED, State.DOWN):
         return reading
     more = f"; if that shows nothing, {_journal(units)}" if units else ""
-    return replace(reading, remedy=f"holdfast plan shows whether an apply mends it{more}")
+    return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{more}")
 
 
 def object_in(line: str) -> dict[str, Any]:

@@ -46,7 +46,7 @@ class S3(Elsewhere):
 
     endpoint: Server = Field(description="Where it answers over HTTPS: s3.eu-central-1.amazonaws.com, or NAME:PORT.")
     bucket: Bucket = Field(description="The bucket. It must exist; backups are in a folder with the cluster's name.")
-    region: Word = Field(default="us-east-1", description="Its region; most stores of your own do not mind.")
+    region: Word = Field(default="us-east-1", description="Its region; most self-hosted stores ignore it.")
     access_key: Word = Field(description="The name of the access key.")
     secret_key: str = Field(min_length=1, description="File beside this one that holds the secret of that key.")
     ca: str = Field(default="", description="File with the certificate (PEM) of the CA of a store of your own.")

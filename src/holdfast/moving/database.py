@@ -20,8 +20,8 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_S = 20.0
-AS_BEFORE = "All data are as they were: give the same command again"
-DOUBTFUL = "Perhaps the dump is in place, and perhaps not: the same command tells"
+AS_BEFORE = "No data was changed: run the same command again"
+DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ def database_of(design: Design, application: str) -> Database:
         raise UsageError(f"layer {application} uses no database: add one under layers, and holdfast apply")
     layer, terms = design.contexts[servers[0].server].layer.name, servers[0].offer.terms
     if not terms.dumps:
-        raise UsageError(f"no dump can be brought into layer {layer}")
+        raise UsageError(f"layer {layer} cannot import dumps")
     hosts = tuple(member.host for member in members)
     return Database(layer, hosts, routes[0].offer.port, servers[0].need.account, terms, terms.dumps)
 
@@ -53,7 +53,7 @@ def database_of(design: Design, application: str) -> Database:
 def contents_of(source: Source, database: Database) -> Contents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
     if not database.dumps.known(source.begin()):
-        what = f"{source.path} is no dump for layer {database.layer}"
+        what = f"{source.path} is not a dump for layer {database.layer}"
         raise DumpError(f"{what}. That takes {database.dumps.takes}")
     found = database.dumps.read(source.pieces())
     if not found.rows:
@@ -73,7 +73,7 @@ async def open_session(fleet: Fleet, database: Database, password: str, ca: Path
             return await OPENERS[database.terms.dialect.driver](address, LOGIN_S)
         except (WireError, NotSentError) as error:
             reasons.append(f"{host}: {error}" if isinstance(error, NotSentError) else str(error))
-    raise WireError("\n".join((*reasons, "the database cannot be entered: holdfast status says how it is")))
+    raise WireError("\n".join((*reasons, "cannot connect to the database: see holdfast status")))
 
 
 async def converse(session: BulkSession, talk: Talk[T], when_lost: str = AS_BEFORE) -> T:

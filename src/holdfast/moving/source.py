@@ -35,7 +35,7 @@ class Source:
                         self.heard(os.lseek(file.fileno(), 0, os.SEEK_CUR))
                         yield piece
             except _DAMAGED as error:
-                raise DumpError(f"{self.path} is damaged or cut off ({error}): copy it again") from error
+                raise DumpError(f"{self.path} is damaged or truncated ({error}): copy it again") from error
 
     def begin(self) -> bytes:
         """Return how the content begins."""

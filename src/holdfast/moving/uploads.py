@@ -117,7 +117,7 @@ def uploads(path: Path, folder: str) -> Iterator[Iterator[Upload]]:
             with tarfile.open(path, "r|*") as stream:
                 yield _below(folder, _of_tar(stream))
     except (tarfile.TarError, zipfile.BadZipFile, EOFError) as error:
-        raise DumpError(f"{path} is no folder, tar or zip archive, or it is cut off ({error})") from error
+        raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
 def size_of(path: Path, folder: str) -> Size:
@@ -187,7 +187,7 @@ async def packed(path: Path, folder: str, heard: Callable[[int], None]) -> Async
                     heard(done)
                     yield piece
             if sent < each.size_bytes:
-                raise DumpError(f"{each.name} became shorter while it was read: give the same command again")
+                raise DumpError(f"{each.name} became shorter while it was read: run the same command again")
             yield b"\0" * (-sent % _BLOCK)
     yield tarfile.TarInfo(_LAST).tobuf(tarfile.GNU_FORMAT) + b"\0" * 2 * _BLOCK
 

@@ -67,7 +67,7 @@ async def events(
         answered = event["event"] == "answer"
         yield event
     if not answered:
-        raise WireError("the server's helper ended without an answer")
+        raise WireError("the helper on the server exited without an answer")
 
 
 async def ask(wire: Wire, ask: str, request: Data, talk: AsyncIterable[bytes] | None = None) -> Data:

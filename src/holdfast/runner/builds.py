@@ -21,7 +21,7 @@ from holdfast.runner.send_archive import Tell, send_pieces
 from holdfast.wire.base import Wire
 
 # What a server sends goes to all others: one that was taken over is not to reach them that way.
-DISTRUST = "nothing of it is kept. Look who is on that server before you build there again"
+DISTRUST = "the build was discarded. Check that server for a compromise before you build there again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
                     part: str = event["part"]
                     if part not in files:
                         if part not in wanted and (part in digests.values() or not _may_be_piece(part, releases)):
-                            raise RunError(f"{host} sent {part!r}, which nobody asked for: {DISTRUST}")
+                            raise RunError(f"{host} sent {part!r}, which was not requested: {DISTRUST}")
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
@@ -74,7 +74,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
             # Whatever a release names is sent to its hosts, this one among them: so nothing of another application.
             allowed = what.shared | files.keys() if part == "release" else frozenset()
             if not (pieces_of(path) <= allowed if part in digests else is_piece(part, path)):
-                raise RunError(f"{host} sent {part} with a content that it cannot have: {DISTRUST}")
+                raise RunError(f"{host} sent {part} with invalid content: {DISTRUST}")
 
 
 def _may_be_piece(name: str, releases: Releases) -> bool:

@@ -48,8 +48,8 @@ from holdfast.runner.transition import Reach, Transition, forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
 
-NO_ALERTS = "nobody sends alerts here: add metrics: {} under layers, and apply"
-NOBODY_TOLD = "nobody is told of alerts here: name somebody under alerts of the layer metrics, and apply"
+NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and apply"
+NOBODY_TOLD = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
 # Alerts wait for others like them before they are sent, and a server may be slow to refuse one.
 ALERT_TIMEOUT_S = 90.0
 
@@ -113,7 +113,7 @@ class Cluster:
                     raise
             host, wire = next(iter(fleet.wires.items()))
             places = " and ".join(dict.fromkeys(each.place for each in copies))
-            self.tell(Event(f"no server keeps a state: {host} asks {places}"))
+            self.tell(Event(f"no server has the cluster's state: {host} fetches it from {places}"))
             return await state.pull_from_storage(wire, copies, self.vault.files_of(self.design), key, folder)
 
     async def observe(self, members: tuple[Member, ...]) -> dict[Member, Reading]:
@@ -273,7 +273,7 @@ class Cluster:
         """Once every server has a certificate for each purpose, have none accept the one of earlier versions."""
         rest = await self._plan_on(ctx.fleet)
         if self.vault.is_apart:
-            ctx.say("every server has its new certificates: from now on each opens one thing only")
+            ctx.say("every server has its new certificates: from now on each is valid for one purpose only")
             await self._keep_state(ctx, command)
             await converge.apply(replace(ctx, values=self._values()), rest)
 
@@ -283,7 +283,7 @@ class Cluster:
         self.vault.save()
         failures = await state.keep(self.design, ctx.fleet, self.vault.path.parent, key, command)
         for host, why in failures.items():
-            ctx.say(f"{host} keeps an older copy of the cluster's state: {why}")
+            ctx.say(f"{host} still has an older copy of the cluster's state: {why}")
 
     @asynccontextmanager
     async def _context(self, run: Run, command: str) -> AsyncIterator[RunContext]:
@@ -371,10 +371,12 @@ def refuse_takeovers(plan: Plan, agreed: bool) -> None:
     stuck = [each for each in plan.takeovers if not each.key.endswith((".service", ".socket"))]
     if stuck:
         words = "\n".join(f"{each.member.host}: {each.what}" for each in stuck)
-        raise RunError(f"{words}\nit is no service that could be stopped: end it yourself; nothing was changed")
+        raise RunError(f"{words}\nthis is not a systemd service, so stop it yourself; nothing was changed")
     if plan.takeovers and not agreed:
         words = "\n".join(f"{each.member.host}: {each.what}" for each in plan.takeovers)
-        raise RunError(f"{words}\nnothing was changed; if that may end, and its data is safe: apply --take-over")
+        raise RunError(
+            f"{words}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
+        )
 
 
 def what_changed(planned: Plan, fresh: Plan) -> str:

@@ -103,7 +103,7 @@ async def take_over(ctx: RunContext, plan: Plan) -> None:
     for host, wire in ctx.fleet.wires.items():
         own = [each.key.removeprefix(FOREIGN) for each in plan.takeovers if each.member.host == host]
         if own:
-            ctx.say(f"{host}: stopping {', '.join(own)} for good")
+            ctx.say(f"{host}: stopping and disabling {', '.join(own)}")
             await act(ctx, host, wire, {"stop": own})
 
 
@@ -142,7 +142,7 @@ async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Me
             if left := (await stage_changes(ctx, (member,))).get(member):
                 await _change_alone(ctx, member, due(ctx.design, member, left))
     never = "; ".join(change.what for own in changes.values() for change in own)
-    raise GateError(f"{', '.join(stage)} wants changes again and again: {never}")
+    raise GateError(f"{', '.join(stage)} does not converge; these changes keep coming back: {never}")
 
 
 def _members(ctx: RunContext, stage: Iterable[str]) -> tuple[Member, ...]:

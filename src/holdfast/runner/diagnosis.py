@@ -16,11 +16,11 @@ APART, ANEW = timedelta(seconds=60), timedelta(seconds=15)
 STILL = timedelta(seconds=6)
 # The first words of a journal after a start, and the last before an orderly end.
 STARTED, STOPPED = "Journal started", "Journal stopped"
-CUT_OFF = "{host} reached none of the others and went on running: its network failed"
+CUT_OFF = "{host} kept running but could not reach the other hosts: its network failed"
 STOOD_STILL = "{host} stood still for {seconds} s and went on"
-LOST_POWER = "{host} went off without a word (power, or a crash of the system), and started again at {back}"
-RESTARTED = "{host} was shut down in an orderly way, and started again at {back}"
-SILENT = "{host} has been silent since: it is off, or nobody reaches it"
+LOST_POWER = "{host} went down without warning (power loss or kernel crash), and started again at {back}"
+RESTARTED = "{host} was shut down cleanly, and started again at {back}"
+SILENT = "{host} has been silent since: it is off or unreachable"
 
 
 @dataclass(frozen=True, slots=True)

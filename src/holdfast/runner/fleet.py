@@ -173,7 +173,7 @@ def with_release(reading: Reading, path: str, state: Data) -> Reading:
         return reading
     reason = "; ".join(filter(None, (f"{path} is not as it was released ({state['why']})", reading.reason)))
     worse = max(reading.state, State.DEGRADED, key=SEVERITY.index)
-    return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it anew, one host at a time")
+    return replace(reading, state=worse, reason=reason, remedy="holdfast apply unpacks it again, one host at a time")
 
 
 async def list_backups(design: Design, fleet: Fleet, thorough: bool) -> tuple[Backups, ...]:

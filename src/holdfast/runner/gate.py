@@ -66,7 +66,7 @@ async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late =
         if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not any(
             ctx.design.components[member.component].vital for member in late
         ):
-            ctx.say(f"going on without {_words(late)}: no customer depends on it")
+            ctx.say(f"continuing without {_words(late)}: no customer depends on it")
             return readings
         if elapsed_s > ctx.gate_timeout_s:
             raise GateError(await _explain(ctx, late))
@@ -87,7 +87,7 @@ async def let_finish(ctx: RunContext, member: Member) -> None:
         busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
         if not (left := {what: limit_s for what, limit_s in busy.items() if limit_s > elapsed_s}):
             return
-        words = f"waiting for the end of {', '.join(left)} on {member.host}"
+        words = f"waiting for {', '.join(left)} to finish on {member.host}"
         text = f"{words}  {elapsed_s:.0f} s / {max(left.values()):.0f} s"
         ctx.tell(Event(text, {}, words == shown))
         shown = words

@@ -69,7 +69,7 @@ def measuring(cluster_file: Path, command: str) -> Iterator[None]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             file.seek(0)
-            raise LockedError(f"{_words(file.read())}; one that was interrupted first heals what it broke") from error
+            raise LockedError(f"{_words(file.read())}; an interrupted drill first undoes its faults") from error
         file.truncate(0)
         file.write(json.dumps(_owner(command)))
         file.flush()
@@ -96,11 +96,11 @@ def _words(owner: str) -> str:
     try:
         data = json.loads(owner)
         if "patching" in data:
-            return "locked: this host is being patched; holdfast patch follows that to its end"
+            return "locked: this host is being patched; run holdfast patch to follow its progress"
         who, since = f"{data['user']} on {data['machine']}", f"'holdfast {data['command']}' since {data['since']}"
         if "what" in data:
-            how = "the same command follows it, systemctl stop holdfast-task on that host ends it"
-            return f"locked: {who} began {since}, and its last step goes on without them ({data['what']}): {how}"
+            how = "run the same command to follow it, or systemctl stop holdfast-task on that host to stop it"
+            return f"locked: {who} began {since}, and its last step is still running ({data['what']}): {how}"
         return f"locked: {who} runs {since}"
     except (ValueError, KeyError):
         return "locked by another operator"

@@ -11,7 +11,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.wire.base import Wire, WireError
 
-NO_LOGS = "nobody keeps log lines here: add logs: {} under layers, and apply"
+NO_LOGS = "this cluster stores no logs: add logs: {} under layers, and apply"
 TIMEOUT_S = 70.0
 PAUSE_S = 1.0
 # Lines of different hosts do not arrive in the order of their times.

@@ -47,7 +47,7 @@ async def join(ctx: RunContext, phase: Phase) -> None:
 
 async def _introduce(ctx: RunContext, members: Iterable[Member]) -> None:
     """Tell running members of the new ones as far as a reload does it: peers let them in, routers can find them."""
-    ctx.say("telling the running members of the new ones")
+    ctx.say("introducing the new members to the running ones")
     changes = await converge.stage_changes(ctx, tuple(each for each in members if each.host in ctx.fleet.wires))
     # Host by host: the others serve as before while one reloads.
     for host in ctx.fleet.wires:

@@ -15,7 +15,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles, refuse_doubt
 from holdfast.runner.plan import Plan
 
-NO_BACKUPS = "nobody keeps backups here: add backup: {} under layers, and apply"
+NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and apply"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class Restart:
     """All members of a component are restarted; the other words are for people, as those of a `Task`."""
 
     component: str
-    why: str = "one member after the other, each when the one before is healthy; a leader gives its role away first"
+    why: str = "one member at a time, each when the previous one is healthy; a leader switches over first"
     interrupts: str = "each member for a moment"
 
     @property
@@ -44,7 +44,7 @@ class MatchRelease:
     release: str
     back_to: Callable[[str], Design | None]
     what: str
-    why: str = "a release and the tables that it finds belong together"
+    why: str = "the release must match the restored schema"
     interrupts: str = ""
 
 
@@ -161,7 +161,7 @@ def give_back(
         {each: readings[each] for each in design.of(database)}, design.components[database].leading.roles
     )
     if not leading:
-        raise RunError(f"{database} has no leader at present that could take anything back")
+        raise RunError(f"{database} has no leader at present to restore into")
     for member in design.on(leading[0].host):
         make = design.components[member.component].backups.give_back
         if make and (task := make(design.contexts[member], database, moment.target, part, asked)):
@@ -236,4 +236,4 @@ def restoration(
         steps = (*tasks, *fits, *back_up(design, moment.begun or datetime.now(UTC), without).steps)
         if any(tuple(step.late(readings)) for step in steps if isinstance(step, Task)):
             return moment, Operation(command, steps)
-    raise RunError(f"{component} is at that moment already")
+    raise RunError(f"{component} is already at that recovery target")

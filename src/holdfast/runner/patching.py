@@ -51,7 +51,7 @@ def steps(
     def step(host: str) -> Patch:
         own = pending[host]
         pinned = tuple(each.pinned for each in own.updates if each.new)
-        what = f"{host}: back to the former versions" if order.back else f"{host}: patch and restart"
+        what = f"{host}: roll back to the previous versions" if order.back else f"{host}: patch and restart"
         why = (
             _changes(Update(each.name, each.new, each.old) for each in own.last.updates) if order.back else _why(own)
         )
@@ -83,7 +83,7 @@ def _changes(updates: Iterable[Update]) -> str:
 
 def _why(own: Pending) -> str:
     reasons = (
-        "its last turn failed, and is tried again" if own.last.unfinished else "",
+        "its last patch run failed and is retried" if own.last.unfinished else "",
         _changes(own.updates),
         f"old files are in use by {', '.join(own.outdated)}" if own.outdated else "",
         f"it reboots: {own.reboot}" if own.reboot else "it reboots if an update needs that",
@@ -97,10 +97,10 @@ def _interruptions(design: Design, host: str, readings: Mapping[Member, Reading]
         engine, role = design.components[member.component], readings[member].role
         if len(design.contexts[member].peers) == 1:
             if engine.vital and not engine.system:
-                found.append(f"{member.component} runs only here, and is away until it has restarted")
+                found.append(f"{member.component} runs only here, and is unavailable until it has restarted")
         elif engine.leading.switchover and role in engine.leading.roles:
             found.append(
-                f"{member.name} hands over ({engine.leading.switchover(design.contexts[member], '').interrupts})"
+                f"{member.name} switches over ({engine.leading.switchover(design.contexts[member], '').interrupts})"
             )
         elif role == "holder":
             found.append("the floating address moves (open downloads and streams end)")
@@ -161,6 +161,6 @@ async def _reconnect(host: str, connect: Connect, tell: Callable[[Event], None],
         with suppress(WireError):
             return await connect(host)
     raise RunError(
-        f"{host} has not come back within {REBOOT_TIMEOUT_S:.0f} s, so the run has stopped. Look at its console: the boot "
-        "menu still has the former kernel. Once it is up, holdfast patch goes on, or with --rollback goes back"
+        f"{host} has not come back within {REBOOT_TIMEOUT_S:.0f} s, so the run stopped. Check its console: the "
+        "boot menu still has the previous kernel. Once it is up, continue with holdfast patch, or add --rollback"
     )

@@ -140,7 +140,13 @@ def member_changes(
     )
     changed |= {change.key for change in behind}
     owed = tuple(
-        Change(member, key_of(part), "~", Effect[word.upper()], f"{word} {part.name}: owed by an interrupted apply")
+        Change(
+            member,
+            key_of(part),
+            "~",
+            Effect[word.upper()],
+            f"{word} {part.name}: left over from an interrupted apply",
+        )
         for part in own
         if isinstance(part, Unit)
         and key_of(part) not in changed
@@ -255,9 +261,7 @@ def _takeover(found: Mapping[str, Any]) -> Change:
     name = f"{found['unit']} ({found['words']})" if found["words"] else found["unit"]
     ports = f" on port {' and '.join(found['ports'])}" if found["ports"] else ""
     data = f"its data stays in {found['folder']}" if found["folder"] else "its files stay"
-    words = (
-        f"{name} runs{ports} and is not Holdfast's: it ends for good; {data}, but {member.name} uses nothing of it"
-    )
+    words = f"{name} runs{ports} and is not Holdfast's: it is stopped; {data}, but {member.name} uses none of it"
     return Change(member, f"{FOREIGN}{found['unit']}", "-", Effect.TAKEOVER, words)
 
 

@@ -38,15 +38,15 @@ async def match_release(ctx: RunContext, step: MatchRelease) -> None:
     until = time.monotonic() + TIMEOUT_S
     while (known := await prepared(ctx.design, ctx.fleet, step.component)) is None:
         if time.monotonic() > until:
-            hint = "holdfast apply prepares them when they answer"
-            raise RunError(f"{step.component}: its data do not tell for which release they were prepared; {hint}")
+            hint = "run holdfast apply once the database answers"
+            raise RunError(f"{step.component}: cannot tell which release its data was migrated for; {hint}")
         await asyncio.sleep(PAUSE_S)
     if step.release in known:
         return
     last = max(known, key=lambda each: known[each], default="")
     design = step.back_to(last) if last else None
     if design:
-        ctx.say(f"{step.component} goes back to release {last[:12]}, which fits its data")
+        ctx.say(f"{step.component} rolls back to release {last[:12]}, which matches its data")
     else:
-        ctx.say(f"{step.component} prepares its data for release {step.release[:12]} again")
+        ctx.say(f"{step.component} migrates its data for release {step.release[:12]} again")
     await apply_component(replace(ctx, design=design or ctx.design), step.component)

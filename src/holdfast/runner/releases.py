@@ -203,7 +203,7 @@ def pieces_of(packed: Path) -> frozenset[str]:
         names = frozenset(json.load(file).values()) if file else frozenset()
     # A server made that list: none of its words is to become a path of ours.
     if wrong := next((each for each in names if not PIECE.fullmatch(str(each))), ""):
-        raise RunError(f"{packed.name} names {wrong!r} as a content: build the release anew")
+        raise RunError(f"{packed.name} names {wrong!r} as one of its parts: build the release again")
     return names
 
 

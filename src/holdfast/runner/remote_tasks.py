@@ -36,7 +36,7 @@ async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
 
 async def follow(ctx: RunContext, host: str, left: Data) -> None:
     """See a command to its end that an interrupted run of the same operation left on a host. Raises RunError."""
-    ctx.say(f"{host}: an interrupted run began this at {left['since']}, and it goes on: {left['what']}")
+    ctx.say(f"{host}: an interrupted run started this at {left['since']}, and it is still running: {left['what']}")
     await _run(ctx, host, {"argv": (), "what": left["what"], "timeout_s": 0})
 
 
@@ -52,7 +52,7 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
     except AskError as error:
         raise RunError(f"{host}: {error}") from error
     except WireError as error:
-        hint = f"that goes on there; the same command follows it, or does without a dead server (--without {host})"
+        hint = f"still running there. Run the same command to follow it, or add --without {host} for a dead server"
         raise WireError(f"{error}\n{request['what']}: {hint}") from error
     if not answer["exit_code"]:
         for line in answer["last"] if not request.get("aloud") else ():

@@ -22,13 +22,13 @@ SICK = (State.DEGRADED, State.DOWN, State.UNKNOWN)
 _MOST = 3
 _APPLY = "holdfast apply"
 _RESULTS = {
-    "oom-kill": "was killed, as memory ran out",
+    "oom-kill": "was killed by the OOM killer",
     "signal": "was killed",
     "core-dump": "crashed",
     "timeout": "does not start in time",
     "watchdog": "hung",
 }
-_FULL = "holdfast apply says what fills the disk, and releases a reserve so that there is time to remove it"
+_FULL = "holdfast apply shows what fills the disk, and frees a reserve to give you time to clean up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ def causes_of(design: Design, member: Member, looked: Data, evidence: Data) -> t
     found = [
         *(Cause(f"the disk of {path} is full", _FULL) for path, each in ailing.items() if "full" in each),
         *(
-            Cause(f"the disk of {path} is read-only", "see to that disk")
+            Cause(f"the disk of {path} is read-only", "check that disk")
             for path in ailing
             if "read_only" in ailing[path]
         ),
@@ -144,10 +144,10 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[Journ
     """Say why a unit does not run; None when it does."""
     state, pid = facts.get("ActiveState"), facts.get("MainPID")
     if facts.get("halted"):
-        return Cause(f"{name} is halted: its process {pid} got a SIGSTOP", f"on {host}: kill -CONT {pid}")
+        return Cause(f"{name} is suspended: its process {pid} received SIGSTOP", f"on {host}: kill -CONT {pid}")
     often = int(facts.get("NRestarts") or 0)
     if state == "activating" and often:
-        return Cause(f"{name} ends at each start, {often} times so far")
+        return Cause(f"{name} keeps crashing: {often} restarts so far")
     # What a timer starts has an end.
     if state not in ("inactive", "failed") or (state == "inactive" and facts.get("Type") == "oneshot"):
         return None
@@ -162,12 +162,12 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[Journ
         how = (
             f"was stopped by hand{since}"
             if was_stopped(said)
-            else f"ended by itself{since}"
+            else f"exited by itself{since}"
             if at
             else "is not started"
         )
         return Cause(f"{name} {how}", f"{_APPLY} starts it")
-    how = _RESULTS.get(facts.get("Result", ""), f"ends with exit code {facts.get('ExecMainStatus', '?')}")
+    how = _RESULTS.get(facts.get("Result", ""), f"exits with code {facts.get('ExecMainStatus', '?')}")
     return Cause(f"{name} {how}")
 
 
@@ -202,7 +202,7 @@ def _changed(design: Design, member: Member, looked: Data) -> Iterable[Cause]:
         if isinstance(part, File):
             written = ledger["files"].get(part.path, {}).get("sha256")
             if written and state["state"] == "absent":
-                yield Cause(f"{part.path} is missing", f"{_APPLY} writes it anew")
+                yield Cause(f"{part.path} is missing", f"{_APPLY} writes it again")
             elif written and state.get("sha256") != written:
                 yield Cause(f"{part.path} was changed by hand", f"holdfast diff shows how, {_APPLY} undoes it")
             elif written and state.get("why") != "content":
@@ -236,7 +236,7 @@ def owners(design: Design, closed: BlockedConnection) -> tuple[Member, ...]:
 
 def _way(closed: Iterable[BlockedConnection]) -> str:
     hosts = _listed(sorted({each.target for each in closed}))
-    return f"a firewall rule or the network between them is in the way: nft list ruleset on {hosts} shows the rules"
+    return f"a firewall rule or the network blocks the connection: nft list ruleset on {hosts} shows the rules"
 
 
 def in_words(closed: Iterable[BlockedConnection]) -> tuple[str, ...]:
@@ -265,7 +265,7 @@ def put_first(reading: Reading, causes: tuple[Cause, ...], words: str) -> Readin
     """Return a reading that begins with its causes; what was noticed of them stands in brackets."""
     summary = "; ".join(each.what for each in causes[:_MOST])
     if words and words not in reading.reason and not reading.lasting:
-        summary = f"{summary or reading.reason}; its own words: {words}"
+        summary = f"{summary or reading.reason}; its log says: {words}"
     if not summary:
         return reading
     noticed = f" ({reading.reason})" if causes and reading.reason else ""

@@ -59,8 +59,8 @@ def switch(
         min(near),
         command(term),
         what=f"term {term.number}: {to} takes over from {other}",
-        why=_loss(near, far, to, other) if lost else f"{other} stops writing, {to} gets all of its log, then writes",
-        interrupts=_CACHES if lost else f"writes wait for some seconds; {_CACHES}",
+        why=_loss(near, far, to, other) if lost else f"{other} stops writing, {to} catches up, then takes writes",
+        interrupts=_CACHES if lost else f"writes pause for a few seconds; {_CACHES}",
         late=late,
     )
     fence = (_fence(far, command(term), term, other),) if lost and far else ()
@@ -75,7 +75,7 @@ def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task
         min(far),
         argv,
         what=f"term {term.number}: {other} stops serving",
-        why=f"{min(far).host} still answers, and may not hear of it from {term.site}",
+        why=f"{min(far).host} still answers, and may not learn of the switch from {term.site}",
         interrupts=f"nobody can write until {term.site} has taken over",
         late=lambda found: [each for each in far if writes(found[each])],
     )
@@ -125,6 +125,6 @@ def _loss(near: Readings, far: Readings, to: str, other: str) -> str:
         if layer in here and layer in there
     ]
     return "".join(has + lacks) + (
-        f"What only {other} has is lost. If {other} still runs where neither {to} nor this computer reaches it, "
+        f"Data that only {other} has is lost. If {other} still runs but neither {to} nor this computer reaches it, "
         "both sites will write: make sure that it is off"
     )

@@ -195,8 +195,8 @@ async def _on_servers(fleet: Fleet, key: str) -> list[_Copy]:
         return copies
     # `pull_from_storage` gives a server the storage's credentials: one server's word is not enough for that.
     if silent := {**fleet.unreachable, **failures}:
-        raise RunError("\n".join(("no server that answers keeps a state, but these may:", *silent.values())))
-    raise NoStateError("no server keeps a state: the cluster was never applied, or by an older version only")
+        raise RunError("\n".join(("no reachable server has the cluster's state, but these may:", *silent.values())))
+    raise NoStateError("no server has the cluster's state: it was never applied, or only by an older version")
 
 
 async def _read(wire: Wire, name: str) -> bytes:
@@ -233,7 +233,7 @@ async def pull_from_storage(
         else:
             reasons.append(f"{copy.place} has no state of this cluster")
     if not found:
-        raise RunError("\n".join(("no server keeps a state, and no storage gives one:", *reasons)))
+        raise RunError("\n".join(("no server has the cluster's state, and no backup storage returns it:", *reasons)))
     return await _open(found, key, folder, _OF_LOST_SERVERS)
 
 
@@ -243,7 +243,7 @@ async def pull_from_folder(copy: Path, key: str, folder: Path) -> Joined:
     Raises RunError when it has none, when the key does not open it, or the operator's folder has a newer one.
     """
     if not (copy / CURRENT).is_file():
-        raise RunError(f"{copy} has no file {CURRENT}: it is no copy of a cluster's state")
+        raise RunError(f"{copy} has no file {CURRENT}: it is not a copy of a cluster's state")
     files = {path.name: path.read_bytes() for path in copy.iterdir() if path.is_file()}
     return await _open([_copy_of(str(copy), files, key)], key, folder, _OF_LOST_SERVERS)
 
@@ -270,7 +270,7 @@ def _doubts(copies: Sequence[_Copy], stamp: Stamp) -> Iterator[str]:
         if not copy.current:
             yield f"this recovery key does not open the state on {copy.place}: it has another key, or was changed"
         elif copy.claimed.number > stamp.number:
-            yield f"{copy.place} claims a newer state than it keeps: look who is on that server"
+            yield f"{copy.place} claims a newer state than it has: check that server for a compromise"
 
 
 async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[str, ...] = ()) -> Joined:
@@ -319,7 +319,7 @@ async def _verified(copies: Sequence[_Copy], key: str, checksum: str) -> bytes |
         except (agent.AskError, WireError) as error:
             reasons.append(f"{copy.place}: {error}")
     if reasons:
-        raise RunError("\n".join(("no server gave a release; run this again:", *reasons)))
+        raise RunError("\n".join(("no server delivered a release; run this again:", *reasons)))
     return None
 
 

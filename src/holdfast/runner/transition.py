@@ -77,7 +77,7 @@ class Transition:
                 return cls(folder, (), without, reach)
             raise RunError(
                 "with two sites, hosts cannot be added, removed or moved yet; nothing was changed. A standby site "
-                "can be added, in an apply that moves nothing else; holdfast replace renews a host in its place"
+                "can be added, in an apply that moves nothing else; holdfast replace replaces a host in place"
             )
         return cls(folder, phases_of(now, design, without) if now else (), without, reach)
 
@@ -99,7 +99,7 @@ class Transition:
         known = {word for host in self.phases[0].start.hosts for word in (host.name, host.address)}
         new = (host for host in self.phases[-1].after.spec.hosts if known.isdisjoint((host.name, host.address)))
         return [
-            f"{host.name} is new, but still has members of this cluster from before. Install its system anew"
+            f"{host.name} is new, but still has members of this cluster from before. Reinstall its operating system"
             for host in new
             if host.name in host_states and host_states[host.name].ledger["units"]
         ]
@@ -112,7 +112,7 @@ class Transition:
         needed = frozenset(each for phase in self.phases for name in phase.regrouped for each in first.staying(name))
         return [
             f"{member.name} must be healthy while others join or leave, and is {reading.state}: {reading.reason}. "
-            "Mend it with the former file first, or switch its host off and remove it as dead"
+            "Repair it with the previous file first, or switch its host off and remove it as dead"
             for member, reading in sorted((await observe(first.before, fleet, needed)).items())
             if reading.state is not State.OK
         ]
@@ -127,7 +127,7 @@ class Transition:
         found = await list_backups(first.before, fleet, thorough=False)
         safe = {each.database for each in found if each.place in lasting and each.backups}
         return [
-            f"no place that stays has a backup of {name} yet. Run holdfast backup run with the former file first"
+            f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
             for name in sorted({each.database for each in found} - safe)
         ]
 

@@ -20,4 +20,4 @@ def alerts_lines(found: Iterable[ActiveAlert]) -> RenderableType:
             say((f"{sign} {clean(each.what)}", colour), f" ({since})"),
             say(f"→ {clean(each.remedy)}", indent=2, hang=2),
         ]
-    return Page(tuple(lines) or (say("no alert is in force"),))
+    return Page(tuple(lines) or (say("no alert is firing"),))

@@ -20,7 +20,7 @@ from holdfast.views.text import clean, counted, listed
 
 # So many additions of one member are still listed; more are counted.
 _LISTED_MAX = 2
-_TWICE = "Members that stay may restart one at a time, leaders after a switchover, each time their peers change."
+_TWICE = "Remaining members may restart one at a time, leaders after a switchover, each time their peers change."
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
@@ -167,7 +167,7 @@ def summary(plan: Plan) -> Text:
     if plan.empty and plan.unreachable:
         return Text("Nothing to change on the hosts that answered.", "bold")
     if plan.empty:
-        return Text(f"Nothing to change: {plan.cluster} is as design {plan.digest[:12]} wants it.", "bold green")
+        return Text(f"Nothing to change: {plan.cluster} matches design {plan.digest[:12]}.", "bold green")
     counts = Counter(change.action for change in plan.changes)
     words = f"{counts['+']} to add, {counts['~']} to change, {counts['-']} to remove"
     line = Text.assemble((words, "bold"), "; ", _interruptions(plan))

@@ -10,7 +10,7 @@ from holdfast.views.status import what_is_wrong
 from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
-NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  what stands above helps now"
+NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  see the remedies above"
 
 
 def present_lines(status: Status) -> Page:
@@ -33,10 +33,10 @@ def diagnosis_lines(found: Diagnosis, since: datetime, until: datetime, healed: 
     """
     if not found.first:
         span = f"between {since.astimezone():%Y-%m-%d %H:%M} and {until.astimezone():%H:%M}"
-        return Page((say(f"the log lines {span} tell of no outage"), say("→ --at looks at another time")))
+        return Page((say(f"the logs {span} show no outage"), say("→ --at looks at another time")))
     parts = [
         _part("What happened first", (found.first,)),
-        _part("What went wrong besides", found.others),
+        _part("What else went wrong", found.others),
         _part("What followed", found.followed),
         _part("What customers noticed", found.noticed) or (say(("What customers noticed", "bold")), say("  nothing")),
     ]

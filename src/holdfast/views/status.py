@@ -162,7 +162,7 @@ def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem
 
 
 def _silent(host: str, state: State, reason: str) -> Problem:
-    remedy = f"see to its power and network (in the lab: holdfast lab power on {host})"
+    remedy = f"check its power and network (in the lab: holdfast lab power on {host})"
     return Problem(f"{_HOST}{host}", state, clean(reason), remedy if state is not State.STARTING else _WATCH)
 
 

@@ -7,7 +7,7 @@ SYMPTOMS = (
         Rank.SILENCE,
         r"^the edge of this host does not answer",
         "the edge of {host} takes connections and does not answer",
-        "holdfast logs --host {host} --app edge shows its last words",
+        "holdfast logs --host {host} --app edge shows its last log lines",
     ),
     Symptom(Rank.FOLLOWS, r"Entering MASTER STATE", "{host} took the floating address"),
 )

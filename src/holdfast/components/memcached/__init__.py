@@ -10,7 +10,7 @@ from holdfast.model.contract import Component, Drills, Rules
 # Not vital: an application makes what it does not find there, so a dead server costs customers time, not service.
 component = Component(
     name="memcached",
-    purpose="a cache: remembers what may be lost, so that pages come sooner",
+    purpose="a cache: keeps disposable data in memory, so that pages load faster",
     kind="cache",
     vital=False,
     options=MemcachedOptions,

@@ -31,7 +31,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     hosts = len(layer.hosts)
     share = f"1/{hosts} of the keys" if hosts > 1 else "all keys"
     what = f"layer {layer.name} keeps no copies: losing or restarting a server loses {share}"
-    remedy = "keep there only what the application can make anew"
+    remedy = "store only data there that the application can recreate"
     lost = Finding(what, ", ".join(layer.hosts), remedy, severity="info")
     options = {each.name: each.options for each in spec.layers.values()}
     users = [name for name, each in options.items() if isinstance(each, SiteOptions) and each.uses(layer.name)]

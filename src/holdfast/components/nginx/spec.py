@@ -25,7 +25,7 @@ class NginxOptions(EntryOptions):
     )
     trusted_proxies: tuple[Network, ...] = Field(
         default=(),
-        description="Load balancers in front: addresses or networks whose X-Forwarded-For and -Proto are believed.",
+        description="Load balancers in front: addresses or networks whose X-Forwarded-For and -Proto are trusted.",
     )
     read_timeout_s: int = Field(
         default=60,
@@ -128,7 +128,7 @@ def outage(context: Context, loss: Loss) -> Outage:
         return NONE
     if options.balanced:
         return Outage(BALANCER_S, "the load balancer still sends visitors there", impact=Impact.SOME_VISITORS)
-    return Outage(LASTING, "nothing leads its visitors to another server", impact=Impact.SOME_VISITORS)
+    return Outage(LASTING, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
 
 
 def _nobodys(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
@@ -146,6 +146,6 @@ def _alone(layer: Layer) -> tuple[Finding, ...]:
         return (Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host"),)
     if options.vip or options.trusted_proxies:
         return ()
-    what = "no floating address: clients of an edge host that dies are led to no other one"
+    what = "no floating address: clients of an edge host that dies are not redirected to another one"
     remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
     return (Finding(what, ", ".join(hosts), remedy),)

@@ -48,7 +48,7 @@ def _key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | No
         key = _spki(load_pem_private_key(text.encode(), None))
     except TypeError:
         return _wrong(
-            layer, "key", "this key has a pass phrase, which no server could type", "openssl pkey takes it off"
+            layer, "key", "this key has a passphrase, which a server cannot enter", "remove it with openssl pkey"
         )
     except (ValueError, UnsupportedAlgorithm):
         return _wrong(
@@ -56,7 +56,7 @@ def _key(chain: list[x509.Certificate], text: str, layer: Layer) -> Problem | No
         )
     fitting = [number for number, each in enumerate(chain) if _spki(each) == key]
     if not fitting:
-        return _wrong(layer, "key", "this key does not fit the certificate", "give the one that it was made for")
+        return _wrong(layer, "key", "this key does not match the certificate", "give the one that it was made for")
     if fitting[0]:
         hint = "put the server's own certificate before those of its authorities"
         return _wrong(layer, "certificate", "the first certificate of this file is not the one of the key", hint)
@@ -78,7 +78,7 @@ def _time(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterato
         what = f"the certificate ends on {end:%Y-%m-%d}: from then on browsers refuse the site"
     else:
         return
-    yield Finding(what, f"layers.{layer.name}.certificate", "put a new one into its place, and run apply")
+    yield Finding(what, f"layers.{layer.name}.certificate", "replace the file, and run apply")
 
 
 def _names(certificate: x509.Certificate, layer: Layer, wanted: tuple[str, ...]) -> Iterator[Finding]:

@@ -38,7 +38,7 @@ SYMPTOMS = (
         Rank.SILENCE,
         r"Request failed to (?P<host>\S+): GET \S+/patroni",
         "Patroni on {host} does not answer the others, who choose a leader without it",
-        "holdfast logs --host {host} --app database shows its last words",
+        "holdfast logs --host {host} --app database shows its last log lines",
     ),
     Symptom(Rank.FOLLOWS, r"promoted self to leader", "{host} leads the database"),
 )

@@ -41,7 +41,7 @@ OF_HOSTS = (
         "host {{ $labels.host }} does not answer"
         '{{ with query "holdfast_interruption_seconds > 0" }}; nobody could write to the database for about '
         '{{ . | first | value | printf "%.0f" }} s{{ end }}',
-        "see to its power and network; if it is dead for good, put an empty server there: holdfast replace HOST",
+        "check its power and network; if it is dead for good, put an empty server there: holdfast replace HOST",
         for_s=5,
         urgent=True,
     ),
