@@ -18,7 +18,7 @@ from statistics import median
 from benchmarks import page
 from benchmarks.plan import HOLDFAST, SHOP, CommandError, cluster, run, say
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.customers import Front
+from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.history import Kind
 from holdfast.lab.lab import lab_obstacle
 from holdfast.wire.http import HttpDoor
@@ -117,7 +117,7 @@ async def order_s(folder: Path, meanwhile: "subprocess.Popen[bytes]") -> float:
     """Let customers order until a process has ended, and return the median time that an order took, in seconds."""
     door = HttpDoor(f"https://{VIP}", folder / ".holdfast/ca.crt")
     pace = LoadPace(front=CustomerPace(reads_per_s=5.0, writes_per_s=20.0), order_reads_per_s=0.0)
-    front = Front(door, pace, "bench")
+    front = CustomerLoad(door, pace, "bench")
     front.is_shop = True
     await front.start(time.monotonic())
     try:

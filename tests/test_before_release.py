@@ -140,11 +140,11 @@ AT = {name: datetime(2026, 12, 24, hour, tzinfo=UTC) for name, hour in (("old", 
 @pytest.mark.parametrize(
     ("hour", "line", "keep", "told"),
     [
-        (12, ("old", "new"), False, "fits its data"),
-        (10, ("old", "new"), False, "goes back to old, which fits the data"),
-        (10, ("old", "new"), True, "is done again"),
-        (10, ("new",), False, "is done again"),
-        (8, ("old", "new"), False, "is done again"),
+        (12, ("old", "new"), False, "is matched to its data"),
+        (10, ("old", "new"), False, "goes back to old, which matches the data"),
+        (10, ("old", "new"), True, "runs again"),
+        (10, ("new",), False, "runs again"),
+        (8, ("old", "new"), False, "runs again"),
         (10, ("old",), False, "the present one, old, fits the data"),
     ],
 )

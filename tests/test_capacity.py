@@ -9,8 +9,8 @@ from typing import cast
 import pytest
 
 from holdfast.capacity.bottleneck import bottleneck
+from holdfast.capacity.fixed_rate import Tally, Visit, tally
 from holdfast.capacity.ramp import Step, knee, next_rate
-from holdfast.capacity.steady import Tally, Visit, tally
 from holdfast.capacity.usage import Usage, merged, usage_between
 from holdfast.capacity.visitors import Visitors, judged
 from holdfast.components.postgres.activity import read_activity
@@ -68,13 +68,13 @@ SLOW = Activity("SELECT * FROM orders", "another session's lock", 5.0)
 @pytest.mark.parametrize(
     ("step", "changes", "what"),
     [
-        (replace(LATE, asking=0.98), {}, "this computer, which asks"),
+        (replace(LATE, asking=0.98), {}, "this computer, which generates the load"),
         (LATE, {"disk": 0.8}, "the disk of a"),
         (LATE, {"busy": 0.97, "activities": (SLOW,)}, "the processors of a"),
         (LATE, {"busy": 0.97, "activities": (replace(SLOW, waits_for=""),)}, "a slow statement in the database"),
         (LATE, {"waiting": 0.9}, "the processors of a"),
         (LATE, {"activities": (SLOW, Activity("COMMIT", "", 0.5))}, "a slow statement in the database: SELECT"),
-        (LATE, {"process": ("python3", "app.service", 0.99)}, "app.service on a: one process has a whole processor"),
+        (LATE, {"process": ("python3", "app.service", 0.99)}, "app.service on a: one process uses a whole processor"),
         (LATE, {}, "nothing on the servers is at its limit"),
     ],
 )

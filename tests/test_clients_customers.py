@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.customers import FRONT, READ, STATIC, WRITE, Front
+from holdfast.drills.clients.customers import EDGE, READ, STATIC, WRITE, CustomerLoad
 from holdfast.drills.clients.shop import ORDERS
 from holdfast.drills.history import Outcome
 from holdfast.wire.base import UnansweredError
@@ -55,9 +55,9 @@ class Site:
         return answer(200, {"orders": [{"id": number, "idempotency_key": key} for number, key in page]})
 
 
-def visited(site: Site, for_s: float = 0.3, pace: LoadPace = PACE, page: str = "/") -> Front:
-    async def play() -> Front:
-        front = Front(site, pace, "run-1", asyncio.get_running_loop().time, page)
+def visited(site: Site, for_s: float = 0.3, pace: LoadPace = PACE, page: str = "/") -> CustomerLoad:
+    async def play() -> CustomerLoad:
+        front = CustomerLoad(site, pace, "run-1", asyncio.get_running_loop().time, page)
         await front.fill()
         await front.start(asyncio.get_running_loop().time())
         await asyncio.sleep(for_s)
@@ -79,13 +79,13 @@ def test_orders_become_a_ledger_that_was_read_while_it_grew() -> None:
     assert history is not None
     assert len(history.writes) >= 5
     assert {each.outcome for each in history.writes} == {Outcome.OK}
-    assert sorted(history.final[FRONT]) == sorted(each.key for each in history.writes)
+    assert sorted(history.final[EDGE]) == sorted(each.key for each in history.writes)
     assert {each.host for each in history.writes} == {"b"}
     assert all(each.session == each.key for each in history.writes)
     sizes = [len(each.keys) for each in history.reads]
     assert sizes == sorted(sizes)
     assert len(set(sizes)) > 1
-    assert front.present == {WRITE: frozenset(history.final[FRONT])}
+    assert front.present == {WRITE: frozenset(history.final[EDGE])}
 
 
 def test_the_paths_have_names() -> None:
@@ -114,7 +114,7 @@ def test_a_view_that_needs_more_than_one_page_is_not_of_one_moment() -> None:
     full = Site(orders={f"run-1-{number}": number for number in range(1, 1001)})
 
     async def play() -> int:
-        front = Front(full, PACE, "run-1", asyncio.get_running_loop().time)
+        front = CustomerLoad(full, PACE, "run-1", asyncio.get_running_loop().time)
         front.is_shop = True
         await front._audit(0, 0.0)
         history = front.history
@@ -125,9 +125,9 @@ def test_a_view_that_needs_more_than_one_page_is_not_of_one_moment() -> None:
 
 
 def test_orders_in_doubt_stay_in_doubt() -> None:
-    async def play() -> Front:
+    async def play() -> CustomerLoad:
         site = Site()
-        front = Front(site, PACE, "run-1", asyncio.get_running_loop().time)
+        front = CustomerLoad(site, PACE, "run-1", asyncio.get_running_loop().time)
         await front.fill()
         site.dead = True
         await front.start(asyncio.get_running_loop().time())

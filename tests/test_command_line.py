@@ -229,7 +229,7 @@ def test_the_first_file_passes_its_check(
     assert desk.holdfast("check")[0] == Exit.OK
     before = desk.files()
     code, _, said = desk.holdfast("init")
-    assert (code, "is there already" in said, desk.files()) == (Exit.ERROR, True, before)
+    assert (code, "already exists" in said, desk.files()) == (Exit.ERROR, True, before)
 
 
 def test_a_wrong_address_leaves_no_first_file(desk: Desk) -> None:

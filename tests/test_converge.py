@@ -149,7 +149,7 @@ def test_a_sick_member_that_no_customer_needs_holds_nobody_up(lab: Lab) -> None:
     lab.machines["b"].probes["store@b/role"] = {"exit_code": 1, "stdout": "", "stderr": "no disk"}
     lab.apply()
     assert lab.plan().empty
-    assert "going on without store@b (no disk): no customer depends on it" in lab.told
+    assert "continuing without store@b (no disk): no customer depends on it" in lab.told
 
 
 def test_an_interrupted_apply_goes_on_where_it_stopped(lab: Lab) -> None:
@@ -391,8 +391,7 @@ def test_a_gate_is_patient_while_a_member_gets_all_of_its_data(
 
     monkeypatch.setattr(gate, "observe_only", observed)
     monkeypatch.setattr(gate, "PAUSE_S", 0.05)
-    design = make_design(spec(), TOYS)
-    ctx = RunContext(design, Fleet({}, {}), {}, "", lambda _: Path(), lambda event: lab.told.append(event.text), 0.15)
+    ctx = RunContext(make_design(spec(), TOYS), Fleet({}, {}), {}, "", Path, lab.cluster().tell, 0.15)
     if lasting:
         assert asyncio.run(gate.wait_for(ctx, [member]))[member].state is State.OK
     else:

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.drills.clients.base import CustomerPace, LoadError, LoadPace
-from holdfast.drills.clients.customers import READ, REPEATS_AT_ONCE, WRITE, Front
+from holdfast.drills.clients.customers import READ, REPEATS_AT_ONCE, WRITE, CustomerLoad
 from holdfast.drills.clients.shop import all_orders, judge_order, judge_read, judge_visit
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.wire.base import NotSentError, UnansweredError
@@ -112,7 +112,7 @@ async def shop_for(door: FakeShop, for_s: float) -> tuple[Request, ...]:
 
 
 async def shop_while(door: FakeShop, waiting: Awaitable[object], pace: CustomerPace) -> tuple[Request, ...]:
-    front = Front(door, LoadPace(front=pace, order_reads_per_s=0.0), "run")
+    front = CustomerLoad(door, LoadPace(front=pace, order_reads_per_s=0.0), "run")
     front.is_shop = True
     await front.start(time.monotonic())
     try:

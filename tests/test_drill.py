@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 
-from holdfast.design.judge import judge
+from holdfast.design.cluster_status import judge
 from holdfast.drills import drill
 from holdfast.drills.clients.endpoints import Application
 from holdfast.drills.environment import Environment
@@ -17,9 +17,9 @@ from holdfast.drills.monitoring import monitor
 from holdfast.drills.record import DrillRecord, Verdict
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Evidence, Fault, Injection
-from holdfast.model.watch import Reading, State
+from holdfast.model.probes import Reading, State
 from holdfast.wire.http import HttpDoor
-from test_clients_front import Site
+from test_clients_customers import Site
 from test_monitor import Machines
 
 OUT_S = 1.5

@@ -17,7 +17,7 @@ from holdfast.components.postgres import dump_loading as postgres
 from holdfast.components.postgres.dump_rules import Translation as PostgresTranslation
 from holdfast.model.dump import Answer, Ask, Contents, DumpError, Refusal, Talk
 from holdfast.model.errors import Exit
-from holdfast.moving.source import Source
+from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import Size, size_of, uploads
 
 DATA = Path(__file__).parent / "data" / "dumps"
@@ -319,15 +319,15 @@ def packed(path: Path, text: bytes) -> Path:
 def test_a_file_is_unpacked_whatever_packed_it(tmp_path: Path, name: str) -> None:
     heard: list[int] = []
     path = packed(tmp_path / name, b"text " * 200_000)
-    assert b"".join(Source(path, heard.append).pieces()) == b"text " * 200_000
+    assert b"".join(InputFile(path, heard.append).pieces()) == b"text " * 200_000
     assert heard[-1] <= path.stat().st_size
 
 
 def test_a_packed_file_that_is_cut_off_is_named(tmp_path: Path) -> None:
     path = packed(tmp_path / "a.gz", bytes(range(256)) * 4000)
     path.write_bytes(path.read_bytes()[:-20])
-    with pytest.raises(DumpError, match=r"a\.gz is damaged or cut off"):
-        b"".join(Source(path).pieces())
+    with pytest.raises(DumpError, match=r"a\.gz is damaged or truncated"):
+        b"".join(InputFile(path).pieces())
 
 
 def tar(path: Path, names: Iterable[str]) -> Path:

@@ -14,7 +14,7 @@ from holdfast.components.hardware.service.device import Device
 from holdfast.components.prometheus.service.members import metrics
 from holdfast.design.cluster_status import Status, judge
 from holdfast.model.probes import Output, Reading, State
-from holdfast.views.status import status_lines
+from holdfast.views.status import StatusView
 from test_contract import design
 
 DISK = smart.disk("sda", ata())
@@ -130,7 +130,7 @@ def test_a_guest_is_not_called_healthy_but_its_cluster_is(width: int) -> None:
         "unavailable"
     }
     with console.capture() as shown:
-        console.print(status_lines(status))
+        console.print(StatusView(status))
     (row,) = (line for line in shown.get().splitlines() if "hardware" in line)
     assert "not available here" in row
     assert "●" not in row

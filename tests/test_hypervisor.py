@@ -220,7 +220,9 @@ def test_power_comes_back_without_a_cluster_file() -> None:
 
 
 def test_commands_name_modules_that_can_be_run() -> None:
-    modules = {each.argv("show", "x", "a")[3] for each in (slow_disk, freezer, power, slow_link)}
+    lab = HYPERVISOR_OF_LAB
+    injections = (lab.slow_disk("a"), lab.freeze("a"), lab.power_off("a"), lab.delay("a", 10, 1))
+    modules = {each.inject[-1][3] for each in injections}
     assert modules == {each.__name__ for each in (slow_disk, freezer, power, slow_link)}
 
 

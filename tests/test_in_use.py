@@ -61,6 +61,6 @@ def test_what_runs_already_is_named_first_and_only_ended_when_that_is_agreed_to(
 def test_what_is_no_service_cannot_be_taken_over(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     lab.machines["b"].foreign, lab.machines["b"].running = [BOOKS | {"unit": "process 70"}], {"process 70"}
-    with pytest.raises(RunError, match="end it yourself"):
+    with pytest.raises(RunError, match="stop it yourself"):
         asyncio.run(lab.cluster().apply(lab.plan(), take_over=True))
     assert not lab.machines["a"].done

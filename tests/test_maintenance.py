@@ -117,7 +117,7 @@ def test_a_bad_release_is_refused_and_the_one_before_comes_back(live: Path, clus
 
 def test_a_bad_release_that_nobody_notices_is_a_failure(live: Path, cluster: Cluster) -> None:
     cluster.sees_sickness = False
-    with pytest.raises(RunError, match="its health check tells nothing"):
+    with pytest.raises(RunError, match="its health check proves nothing"):
         asyncio.run(cast("Any", maintenance_of(live, open_design(live))[BAD_RELEASE].do(print)))
 
 

@@ -55,7 +55,7 @@ def test_a_task_that_is_done_is_not_run(lab: Lab) -> None:
 def test_a_task_outlives_the_connection_and_the_same_command_follows_it_to_its_end(lab: Lab) -> None:
     operation, a = switchover(lab), lab.machines["a"]
     a.loses_operator = True
-    with pytest.raises(WireError, match="that goes on there; the same command follows it"):
+    with pytest.raises(WireError, match="Run the same command to follow it"):
         carry_out(lab, operation)
     with pytest.raises(LockedError, match=r"began 'holdfast switchover --layer database' .* goes on"):
         lab.apply()

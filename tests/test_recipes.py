@@ -217,7 +217,7 @@ def test_a_server_that_builds_neither_gets_nor_changes_another_application(tmp_p
         (inputs, archive(tmp_path, inputs, "inputs")),
         (coming, packed([(coming, tmp_path / "next", 0o644), ("index.php", tmp_path / "next", 0o644)])),
     ):
-        with pytest.raises(RunError, match="nothing of it is kept"):
+        with pytest.raises(RunError, match="the build was discarded"):
             sent(releases.folder, strange)
         assert releases.there() == {inputs, film}
         assert releases.packed(inputs).read_bytes() == with_film

@@ -61,7 +61,7 @@ def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
     kept = Backups("database", "b", (Backup("x", "full", made, made, 1, 1),), NOW)
     refuse_unreachable("2026-12-01T02:31:00+00:00", [kept])
     refuse_unreachable("latest", [kept])
-    with pytest.raises(KnownError, match="the oldest backup is of 2026-12-01"):
+    with pytest.raises(KnownError, match="the oldest backup is from 2026-12-01"):
         refuse_unreachable("2026-12-01T02:29:00+00:00", [kept])
     with pytest.raises(KnownError, match="add backup"):
         refuse_unreachable("latest", [])

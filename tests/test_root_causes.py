@@ -120,7 +120,7 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
     [
         ({"ActiveState": "active"}, ENDED, None),
         ({"ActiveState": "inactive"}, STOPPED, "x.service was stopped by hand at {at}"),
-        ({"ActiveState": "inactive"}, ENDED, "x.service ended by itself at {at}"),
+        ({"ActiveState": "inactive"}, ENDED, "x.service exited by itself at {at}"),
         ({"ActiveState": "inactive", "Type": "oneshot"}, ENDED, None),
         (
             {"ActiveState": "inactive", "UnitFileState": "masked"},
@@ -133,13 +133,13 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
             "x.service is masked, so nothing starts it",
         ),
         ({"ActiveState": "failed", "Result": "oom-kill"}, (), "x.service was killed by the OOM killer"),
-        ({"ActiveState": "failed", "ExecMainStatus": "1", "NRestarts": "0"}, (), "x.service ends with exit code 1"),
-        ({"ActiveState": "activating", "NRestarts": "9"}, (), "x.service ends at each start, 9 times so far"),
+        ({"ActiveState": "failed", "ExecMainStatus": "1", "NRestarts": "0"}, (), "x.service exits with code 1"),
+        ({"ActiveState": "activating", "NRestarts": "9"}, (), "x.service keeps crashing: 9 restarts so far"),
         ({"ActiveState": "activating", "NRestarts": "0"}, (), None),
         (
             {"ActiveState": "active", "halted": True, "MainPID": "7"},
             (),
-            "x.service is halted: its process 7 got a SIGSTOP",
+            "x.service is suspended: its process 7 received SIGSTOP",
         ),
     ],
 )

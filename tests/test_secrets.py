@@ -54,7 +54,7 @@ def test_a_secret_reaches_the_application_and_no_output(desk: Desk) -> None:
 @pytest.mark.parametrize(
     ("text", "words", "why"),
     [
-        ("", ("KEY",), "no value for KEY"),
+        ("", ("KEY",), "no value was given for KEY"),
         ("x", ("key",), "capital letters"),
         ("x", ("KEY", "--app", "news"), "no application news"),
     ],

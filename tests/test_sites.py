@@ -63,7 +63,7 @@ def test_a_member_sees_its_own_site_as_the_cluster() -> None:
         ("standby: true", "standby: true, vip: 10.91.0.9", "outside the network 10.92.0.0/24"),
         ("command: shop", "command: shop, files: [uploads]", "only shared files follow"),
         ("layers:", "promises: {durability: protection}\nlayers:", "south could never write"),
-        ("cache: {}", "cache: {engine: memcached}", "cannot follow to a second site"),
+        ("cache: {}", "cache: {engine: memcached}", "cannot be replicated to a second site"),
     ],
 )
 def test_what_cannot_be_two_sites_is_refused(old: str, new: str, said: str) -> None:

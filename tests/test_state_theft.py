@@ -102,7 +102,7 @@ def test_the_vault_is_not_delivered_as_a_release(either: Desk) -> None:
     bob.monkeypatch.setattr(thief, "_unpack", unpack)
     assert bob.holdfast("apply", "-y")[0] == Exit.OK
     assert delivered == [archives(either)[f"{either.line()[-1]}.tar.gz"]]
-    assert "a claims a newer state than it keeps" in said
+    assert "a claims a newer state than it has" in said
 
 
 def test_the_vault_is_no_release_when_no_other_server_answers(either: Desk) -> None:

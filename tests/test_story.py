@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from holdfast.drills.check.values import LedgerHistory
-from holdfast.drills.clients.customers import FRONT, READ, WRITE
+from holdfast.drills.clients.customers import EDGE, READ, WRITE
 from holdfast.drills.drill import DrillError, DrillRun
 from holdfast.drills.history import Kind, Outcome, Request
 from holdfast.drills.record import InjectedFault
@@ -31,7 +31,7 @@ def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4
         WRITE: tuple(operation(WRITE, number, at_s) for number, at_s in enumerate(orders, 1)),
     }
     there = tuple(each.key for each in operations[WRITE][lost:])
-    ledger = LedgerHistory(operations[WRITE], (), {FRONT: there} if shop else {})
+    ledger = LedgerHistory(operations[WRITE], (), {EDGE: there} if shop else {})
     customers = SimpleNamespace(is_shop=True, histories=operations, history=ledger, present={WRITE: frozenset(there)})
     fault = InjectedFault("machine-power-off", "cut the power of a", "leader", ("a",), CUT_S, CUT_S + OFF_S + 5.0, ())
     seen = SimpleNamespace(

@@ -90,7 +90,7 @@ def test_a_good_certificate_is_fine(file: Path) -> None:
         ("crt", certificate(OTHER) + GOOD, CERTIFICATE + "the first certificate of this file is not the one of the"),
         ("key", GOOD, KEY + "this file holds no private key in PEM form"),
         ("key", key_pem(OTHER), KEY + "this key does not match the certificate"),
-        ("key", key_pem(OWN, BestAvailableEncryption(b"x")), KEY + "this key has a pass phrase"),
+        ("key", key_pem(OWN, BestAvailableEncryption(b"x")), KEY + "this key has a passphrase"),
     ],
 )
 def test_a_file_that_is_not_what_it_should_be(file: Path, name: str, content: bytes, said: str) -> None:

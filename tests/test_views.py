@@ -17,8 +17,10 @@ from holdfast.model.spec import Finding
 from holdfast.model.warnings import Code
 from holdfast.runner.plan import Change, Plan
 from holdfast.runner.runs import RunSummary
+from holdfast.views.changes import plan_lines
 from holdfast.views.page import Line, Page, columns, wrapped
-from holdfast.views.tables import explain_lines, findings_lines, history_lines, plan_lines, status_lines
+from holdfast.views.status import StatusView
+from holdfast.views.tables import explain_lines, findings_lines, history_lines
 from holdfast.views.text import clean, counted, listed
 from picture_toys import host_down, make, status_of
 
@@ -31,7 +33,7 @@ def shown(page: RenderableType, width: int = 100, terminal: bool = False) -> str
 
 
 def test_status_of_a_healthy_cluster_fits_one_screen_without_a_word_too_many() -> None:
-    assert shown(status_lines(status_of(make()))) == (
+    assert shown(StatusView(status_of(make()))) == (
         "● HEALTHY  toy   10.0.0.100 on a   15 members on 3 hosts: 15 ok   design 0123456789ab\n"
         "\n"
         "         a         b          c\n"
@@ -47,7 +49,7 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
     design = make()
     ill = host_down(design, "c") | {Member("store", "b"): Reading(State.DEGRADED, "replica", "lags by 40 MB")}
     status = replace(status_of(design, ill), health="unsafe", violations=("two leaders: a and b",))
-    _, _, trouble = shown(status_lines(status)).partition("\n")
+    _, _, trouble = shown(StatusView(status)).partition("\n")
     assert trouble.startswith(
         "\n SAFETY VIOLATED \n"
         "  ✖ two leaders: a and b\n"
@@ -67,14 +69,14 @@ def test_a_warning_is_told_once_and_makes_nobody_ill() -> None:
         each: Reading(State.OK, warnings={Code.CERTIFICATE_EXPIRING: "your certificate ends in 12 days"})
         for each in design.of("web")
     }
-    page = shown(status_lines(status_of(design, old)))
+    page = shown(StatusView(status_of(design, old)))
     assert page.startswith("● HEALTHY")
     assert page.endswith("\n\n  ! web@a, web@b, web@c: your certificate ends in 12 days\n")
 
 
 def test_status_of_thirty_hosts_is_one_line_for_each_component() -> None:
     design = make("".join(chr(ord("a") + i) for i in range(26)) + "äöüß")
-    page = shown(status_lines(status_of(design, host_down(design, "d"))))
+    page = shown(StatusView(status_of(design, host_down(design, "d"))))
     assert "  store  ● 29  ✖ 1  leader a, 28 replicas\n" in page
     assert "\n1 problem\n" in page
     assert len(page.splitlines()) < 14
@@ -83,26 +85,26 @@ def test_status_of_thirty_hosts_is_one_line_for_each_component() -> None:
 def test_a_missing_holder_of_the_floating_address_is_said() -> None:
     design = make()
     ill = {each: Reading(State.OK, "standby") for each in design.of("door")}
-    assert "10.0.0.100 on no host" in shown(status_lines(status_of(design, ill)))
+    assert "10.0.0.100 on no host" in shown(StatusView(status_of(design, ill)))
 
 
 @pytest.mark.parametrize("reason", ["\x1b[31mred\x07", "[bold]red[/bold]", "two\nlines\tand a tab"])
 def test_words_of_a_server_never_steer_the_terminal(reason: str) -> None:
     ill = {Member("web", "a"): Reading(State.DOWN, reason=reason)}
-    page = shown(status_lines(status_of(make(), ill)), terminal=False)
+    page = shown(StatusView(status_of(make(), ill)), terminal=False)
     assert clean(reason) in page
     assert "\x1b" not in page
 
 
 def test_colour_goes_to_terminals_only() -> None:
-    page = status_lines(status_of(make()))
+    page = StatusView(status_of(make()))
     assert "\x1b[1;32m" in shown(page, terminal=True)
     assert "\x1b" not in shown(page, terminal=False)
 
 
 def test_long_reasons_stay_whole_in_a_pipe_and_wrap_under_themselves_on_a_terminal() -> None:
     reason = "the leader is far ahead of what this replica has replayed " * 3
-    page = status_lines(status_of(make(), {Member("store", "b"): Reading(State.DEGRADED, "replica", reason)}))
+    page = StatusView(status_of(make(), {Member("store", "b"): Reading(State.DEGRADED, "replica", reason)}))
     assert reason.strip() in shown(page, width=60)
     lines = Text.from_ansi(shown(page, width=60, terminal=True)).plain.splitlines()
     first = next(i for i, line in enumerate(lines) if "store@b" in line and "the leader" in line)
@@ -172,12 +174,12 @@ def test_the_end_of_somebody_elses_service_is_said_first() -> None:
     plan = replace(PLAN, changes=(*PLAN.changes, change("lock@c", "-", "books.service runs", Effect.TAKEOVER)))
     text = shown(plan_lines(plan, False), width=200)
     assert text.startswith("✖ c: books.service runs\n")
-    assert "interrupts: 1 service not of Holdfast's (for good), 1 failover" in text
+    assert "interrupts: 1 service that Holdfast does not manage (stopped permanently), 1 failover" in text
 
 
 def test_an_empty_plan_is_one_sentence_and_never_claims_more_than_was_seen() -> None:
     empty = Plan("toy", "0123456789abcdef", ())
-    assert shown(plan_lines(empty, True)) == "Nothing to change: toy is as design 0123456789ab wants it.\n"
+    assert shown(plan_lines(empty, True)) == "Nothing to change: toy matches design 0123456789ab.\n"
     partly = shown(plan_lines(replace(empty, unreachable={"c": "timed out"}), True))
     assert partly.endswith("Nothing to change on the hosts that answered.\n")
 

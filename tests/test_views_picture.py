@@ -7,8 +7,8 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.layout import lay_out
 from holdfast.views.picture import rows
+from holdfast.views.picture_layout import lay_out
 from holdfast.views.svg import topology_svg, topology_template
 from holdfast.views.topology import topology_text
 from picture_toys import host_down, make, status_of

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from holdfast.drills.clients.base import CustomerPace, LoadPace
-from holdfast.drills.clients.customers import Front
+from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.shop import Orders
 from holdfast.drills.history import History, Kind, Outcome, of_kind
 from holdfast.drills.priority import go_first
@@ -164,7 +164,7 @@ class Customers:
     async def _open(self) -> None:
         go_first()
         self._door = HttpDoor(self._url, self._authority)
-        self._front = Front(self._door, self._pace, "test")
+        self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
         self._begun_s = time.monotonic()
         await self._front.start(self._begun_s)

@@ -1,4 +1,4 @@
-"""What is at its limit when visitors wait too long, and the figures that show it. Pure."""
+"""What is at its limit when visitors wait too long, and the measurements that show it. Pure."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -24,7 +24,7 @@ from holdfast.wire.base import Wire
 FIRST_PER_S = 20.0
 # The services of a host that was taken out of use come back at the latest after so long, whatever becomes of us.
 SWITCH_S = 900.0
-WHOLE_WITHIN_S = 180.0
+RECOVERY_TIMEOUT_S = 180.0
 POLL_S = 1.0
 # For so long sessions are looked at in one go, and so long that may take on a busy host.
 LOOK_S, SILENCE_S = 1.0, 20.0
@@ -132,7 +132,7 @@ class CapacityTest:
     async def _until_healthy(self) -> None:
         begun_s = time.monotonic()
         while not (status := await self._status()).good_after(time.monotonic() - begun_s):
-            if time.monotonic() - begun_s > WHOLE_WITHIN_S:
+            if time.monotonic() - begun_s > RECOVERY_TIMEOUT_S:
                 raise LoadError(f"the cluster is not healthy, so nothing can be measured: {what_is_wrong(status)}")
             await asyncio.sleep(POLL_S)
 

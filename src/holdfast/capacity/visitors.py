@@ -5,8 +5,8 @@ import time
 from functools import partial
 from uuid import uuid4
 
+from holdfast.capacity.fixed_rate import Tally, Visit, tally
 from holdfast.capacity.ramp import Step
-from holdfast.capacity.steady import Tally, Visit, tally
 from holdfast.drills.clients import shop
 from holdfast.drills.clients.base import Issuer, LoadError
 from holdfast.drills.clients.customers import PAGES

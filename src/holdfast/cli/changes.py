@@ -9,7 +9,7 @@ from holdfast.runner.errors import UnreachableError
 from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import Releases
-from holdfast.views.tables import plan_lines, step_lines
+from holdfast.views.changes import plan_lines, step_lines
 
 
 def apply_plan(
@@ -31,9 +31,7 @@ def apply_plan(
         perform(cluster, Operation(command, (plan,)), yes, take_over)
         say(f"done: cluster {spec.name} is at design {cluster.design.name}. Next: holdfast status")
         if first:
-            say(
-                "Write the recovery key on paper (holdfast state key): you need it to manage the cluster from another computer"
-            )
+            say("Write the recovery key on paper (holdfast state key): another computer will need it")
 
 
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:

@@ -10,7 +10,7 @@ from holdfast.model.console import WebConsole
 from holdfast.runner.authority import now
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import WireError
 
 NO_PAGE = "this cluster has no console: add metrics: {} under layers, and apply"
 
@@ -35,13 +35,9 @@ async def _serve(pages: Mapping[str, WebConsole], connect_to: Connect) -> None:
         except WireError as error:
             say(str(error))
             continue
-        await _stay(wire, host, page)
+        url = f"http://127.0.0.1:{await wire.forward(page.port)}/"
+        say(f"{url} is the console on {host}; press Ctrl-C to close it")
+        webbrowser.open(url)
+        await keep_open(wire)
         return
     raise RunError("no host that serves the console answers")
-
-
-async def _stay(wire: Wire, host: str, page: WebConsole) -> None:
-    url = f"http://127.0.0.1:{await wire.forward(page.port)}/"
-    say(f"{url} is the console on {host}; press Ctrl-C to close it")
-    webbrowser.open(url)
-    await keep_open(wire)

@@ -8,7 +8,7 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster
 from holdfast.cli.terminal import Format, OutputOption, complain, emit
 from holdfast.model.errors import Exit
 from holdfast.runner.plan import Plan
-from holdfast.views.tables import plan_lines
+from holdfast.views.changes import plan_lines
 
 
 def diff(

@@ -46,10 +46,10 @@ def maintenance_of(file: Path, design: Design) -> Mapping[str, Maintenance]:
             lambda under_way: _switch_over(_heard(cluster_of(file, design), under_way), leading)
         )
     if design.spec.sources:
-        found[RELEASE] = Maintenance(application.release, application.mend)
-        found[BAD_RELEASE] = Maintenance(application.release_badly, application.mend)
+        found[RELEASE] = Maintenance(application.release, application.repair)
+        found[BAD_RELEASE] = Maintenance(application.release_badly, application.repair)
     if application.files():
-        found[APPLY] = Maintenance(application.apply, application.mend)
+        found[APPLY] = Maintenance(application.apply, application.repair)
     if design.spec.sites:
         for name in (SITE_SWITCH, SITE_FAILOVER):
             trip = _RoundTrip(cluster_of(file, design, SITE_SWITCH_TIMEOUT_S), lost=name == SITE_FAILOVER)
@@ -121,7 +121,7 @@ class _Application:
         await self._bring(self.design, RESTART_TIMEOUT_S, "apply", under_way)
         return f"a changed file on {', '.join(self.files())} was repaired"
 
-    async def mend(self) -> None:
+    async def repair(self) -> None:
         """Bring the design of the file back into force and forget what was released in between. Raises RunError."""
         await self._bring(self.design, RESTART_TIMEOUT_S, "apply")
         Releases.beside(self.file).drop_others()

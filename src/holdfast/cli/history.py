@@ -15,7 +15,8 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import saved_plan
 from holdfast.runner.runs import RunSummary, past_runs, read_json
-from holdfast.views.tables import history_lines, plan_lines
+from holdfast.views.changes import plan_lines
+from holdfast.views.tables import history_lines
 
 
 def history(

@@ -27,8 +27,8 @@ from holdfast.design.planning.saved_answers import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
-from holdfast.moving.source import Source
-from holdfast.moving.uploads import Place, Size, look, packed, places_of, send, size_of
+from holdfast.moving.source import InputFile
+from holdfast.moving.uploads import Size, UploadFolder, look, packed, send, size_of, upload_folders
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -64,7 +64,7 @@ class Files:
 
     path: Path
     size: Size
-    places: tuple[Place, ...]
+    places: tuple[UploadFolder, ...]
 
 
 @dataclass(slots=True)
@@ -103,7 +103,7 @@ def import_(
     design = open_design(file)
     layer = application(file, design.spec, app)
     # First what costs no time to find out.
-    database, places = dump and database_of(design, layer), places_of(design, layer, into) if files else ()
+    database, places = dump and database_of(design, layer), upload_folders(design, layer, into) if files else ()
     data = _read(dump, database) if dump and database else None
     found = Files(files, size_of(files, places[0].folder), places) if files else None
     if found:
@@ -127,7 +127,7 @@ def import_(
 def _read(dump: Path, database: Database) -> Data:
     begun_s = time.monotonic()
     with _pace("reading the dump", dump.stat().st_size) as heard:
-        contents = contents_of(Source(dump, heard), database)
+        contents = contents_of(InputFile(dump, heard), database)
     for line in contents_words(dump.name, contents):
         say(line)
     return Data(dump, contents, database, time.monotonic() - begun_s)
@@ -205,7 +205,7 @@ async def _load(cluster: Cluster, fleet: Fleet, data: Data, replace: bool) -> tu
     try:
         with _pace("loading the dump", data.dump.stat().st_size) as heard:
             async with _session(cluster, fleet, data.database) as session:
-                return await load(session, Source(data.dump, heard), data.database, replace)
+                return await load(session, InputFile(data.dump, heard), data.database, replace)
     except BaseException:
         if clean := data.database.dumps.clean:
             # Without the database it stays until the next import, and only takes room.

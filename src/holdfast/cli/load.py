@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
+from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity, CapacityTest
-from holdfast.capacity.steady import Tally
 from holdfast.capacity.visitors import Visitors
 from holdfast.cli.common import (
     CLUSTER_FILE,
@@ -82,8 +82,8 @@ def load(
             what = await visitors.arrive()
             if rate_per_s:
                 seen = await _stay(visitors, rate_per_s, for_s or FOR_S)
-                figures = {"visitors": what, "rate_per_s": rate_per_s, "tally": plain(seen)}
-                return figures, tally_lines(seen, what, within_s)
+                results = {"visitors": what, "rate_per_s": rate_per_s, "tally": plain(seen)}
+                return results, tally_lines(seen, what, within_s)
             found = await _measure(file, environment, visitors, failures)
             return {"visitors": what, "capacity": list(map(plain, found))}, capacity_lines(found, what, within_s)
         finally:
@@ -94,12 +94,12 @@ def load(
     opened = recorded(file, "load", design.digest) if rate_per_s else experiment(file, "load", design.digest, over)
     with opened as run:
         try:
-            figures, lines = asyncio.run(measure())
+            results, lines = asyncio.run(measure())
         except (LoadError, InjectionError) as error:
             raise RunError(str(error)) from error
         data = {"schema_version": 1, "cluster": design.spec.name, "application": visited.name, "within_s": within_s}
-        run.write(RESULTS["load"], data | figures)
-    emit(output, data | figures, lines)
+        run.write(RESULTS["load"], data | results)
+    emit(output, data | results, lines)
     if environment.hypervisor:
         say("The lab's machines share this computer's processors with the load generator. Real servers do more.")
 

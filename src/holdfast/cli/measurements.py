@@ -13,7 +13,7 @@ SAMPLE = 0.02
 
 
 def records(file: Path) -> Iterator[Record]:
-    """Yield every run with its figures, oldest first."""
+    """Yield every run with its results, oldest first."""
     for run in past_runs(file):
         yield Record(run, read_json(Path(run.folder) / RESULTS[run.verb]) if run.verb in RESULTS else {})
 
@@ -25,7 +25,7 @@ def move_of(
     imports = [
         each
         for each in past
-        if each.run.verb == "import" and not each.run.lab and each.figures.get("application") == application
+        if each.run.verb == "import" and not each.run.lab and each.results.get("application") == application
     ]
     data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb) if answers else (0, 0)
     return Move(_transfer(imports, "dump", sizes[0], data_gb), _transfer(imports, "files", sizes[1], uploads_gb))
@@ -33,7 +33,7 @@ def move_of(
 
 def _transfer(imports: Iterable[Record], part: str, at_hand_bytes: int, answered_gb: float) -> Transfer:
     expected_bytes = at_hand_bytes or answered_gb * 1e9
-    timed = (Rehearsal(each.day, **each.figures[part]) for each in imports if part in each.figures)
+    timed = (Rehearsal(each.day, **each.results[part]) for each in imports if part in each.results)
     whole = [each for each in timed if each.size_bytes >= SAMPLE * expected_bytes]
     if not whole:
         return Transfer(expected_bytes)

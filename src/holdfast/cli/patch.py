@@ -27,7 +27,7 @@ from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import each_host, observe
 from holdfast.runner.operation import Operation, Patch
 from holdfast.runner.plan import redacted
-from holdfast.views.tables import step_lines
+from holdfast.views.changes import step_lines
 from holdfast.views.text import clean, counted, listed
 from holdfast.wire.base import Wire
 
@@ -101,12 +101,12 @@ async def _plan(
 
     async def ask(host: str, wire: Wire) -> Pending:
         try:
-            holes = await tell_exposure(wire, lists)
+            exposure = await tell_exposure(wire, lists)
             answer = await patching.ask(wire, "pending", {"names": names, "all": everything, "back": order.back})
             found = TypeAdapter(Pending).validate_json(answer)
         except ValidationError as error:
             raise AskError("its answer cannot be read; holdfast apply brings it up to date") from error
-        _warn(host, found, holes)
+        _warn(host, found, exposure)
         return found
 
     await _let_finish(cluster, order.back)
@@ -139,9 +139,11 @@ async def _let_finish(cluster: Cluster, back: bool) -> None:
         raise RunError(redacted("\n".join(filter(None, failures)), hidden))
 
 
-def _warn(host: str, pending: Pending, holes: Mapping[str, Any]) -> None:
+def _warn(host: str, pending: Pending, exposure: Mapping[str, Any]) -> None:
     for kind, words in (("exploited", "known to be exploited"), ("remote", "reachable over the network")):
-        if sources := [f"{source} ({listed(each[kind], limit=3)})" for source, each in holes.items() if each[kind]]:
+        if sources := [
+            f"{source} ({listed(each[kind], limit=3)})" for source, each in exposure.items() if each[kind]
+        ]:
             say(clean(f"{host}: {words}: {', '.join(sources)}"))
     if pending.held:
         say(clean(f"{host}: kept back by apt, and not patched: {', '.join(pending.held)}"))

@@ -10,7 +10,7 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, note_newer_source, open_design
 from holdfast.cli.terminal import Format, OutputOption, complain, emit, say
 from holdfast.model.errors import Exit
-from holdfast.views.tables import plan_lines
+from holdfast.views.changes import plan_lines
 
 
 def plan(

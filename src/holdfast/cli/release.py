@@ -29,7 +29,7 @@ from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import RELEASES_KEPT, Releases
-from holdfast.views.tables import plan_lines
+from holdfast.views.changes import plan_lines
 
 Line = tuple[str, ...]
 NameArgument = Annotated[str, typer.Argument(help="The application, when the file has several.", show_default=False)]

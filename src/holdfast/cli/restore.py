@@ -42,7 +42,7 @@ from holdfast.runner.operation import (
     open_copy,
     restoration,
 )
-from holdfast.views.tables import step_lines
+from holdfast.views.changes import step_lines
 from holdfast.wire.base import Address
 
 
@@ -119,7 +119,7 @@ def _bring_data_back(
 ) -> None:
     """Bring back all data of a layer, a ``part`` of it (a database or "", a table or ""), or a copy beside it."""
     design, engine = cluster.design, _engine(cluster.design, layer)
-    # The leader hands over its newest log first when a copy is wanted; a restore does so by itself.
+    # The leader archives its newest WAL or binlog first when a copy is wanted; a restore does so by itself.
     kept = asyncio.run(cluster.backups(thorough=beside or any(part)))
     refuse_unreachable(wanted, [each for each in kept if each.database == layer])
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))

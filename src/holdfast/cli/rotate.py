@@ -19,7 +19,7 @@ from holdfast.runner import gate, rotation
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.state import KEY_VARIABLE
-from holdfast.views.tables import plan_lines
+from holdfast.views.changes import plan_lines
 
 GO_ON = "run holdfast rotate again to continue; old secrets stay valid until it finishes"
 

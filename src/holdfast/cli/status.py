@@ -12,7 +12,7 @@ from holdfast.cli.terminal import Format, OutputOption, emit, out
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
-from holdfast.views.tables import status_lines
+from holdfast.views.status import StatusView
 
 WATCH_PAUSE_S = 1.0
 HEALTH_CODES = {
@@ -35,7 +35,7 @@ def status(
     if watch:
         _watch(cluster, output)
     found = asyncio.run(cluster.status())
-    emit(output, found.as_json(), status_lines(found))
+    emit(output, found.as_json(), StatusView(found))
     raise typer.Exit(HEALTH_CODES[found.health])
 
 
@@ -44,9 +44,9 @@ def _watch(cluster: Cluster, output: Format) -> NoReturn:
     if output is Format.JSON or not out.is_terminal:
         while True:
             now = asyncio.run(cluster.status())
-            emit(output, now.as_json(), status_lines(now))
+            emit(output, now.as_json(), StatusView(now))
             time.sleep(WATCH_PAUSE_S)
     with Live(console=out, auto_refresh=False, screen=True) as live:
         while True:
-            live.update(status_lines(asyncio.run(cluster.status())), refresh=True)
+            live.update(StatusView(asyncio.run(cluster.status())), refresh=True)
             time.sleep(WATCH_PAUSE_S)

@@ -13,7 +13,7 @@ from holdfast.runner import gate
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles
 from holdfast.runner.operation import switchover_of
-from holdfast.views.tables import step_lines
+from holdfast.views.changes import step_lines
 
 
 def switchover(

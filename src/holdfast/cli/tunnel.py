@@ -8,13 +8,21 @@ from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, keep_open, open_design
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    AppOption,
+    FileOption,
+    application,
+    authority_file,
+    cluster_of,
+    keep_open,
+    open_design,
+)
 from holdfast.cli.remote_command import as_application
 from holdfast.cli.terminal import out, say
 from holdfast.model.errors import UsageError
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.runner.vault import FOLDER
 from holdfast.wire.base import Wire
 
 # What an application calls the way to its data.
@@ -45,7 +53,7 @@ async def _lead(cluster: Cluster, component: str, variable: str, command: list[s
         answer = await wire.run(argv(("printenv", variable)))
         if answer.exit_code:
             raise RunError(f"the application has no {variable}: {answer.stderr.strip() or 'there is no such layer'}")
-        url = await _here(wire, answer.stdout.strip(), cluster.file.resolve().parent / FOLDER / "ca.crt")
+        url = await _here(wire, answer.stdout.strip(), authority_file(cluster.file))
         return await _use(wire, url, variable, command)
 
 

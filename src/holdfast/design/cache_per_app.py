@@ -11,7 +11,7 @@ from dataclasses import replace
 from holdfast.model.spec import Layer, ShardedOptions, SiteOptions
 
 
-def shared_out(layers: Mapping[str, Layer]) -> dict[str, Layer]:
+def split_caches(layers: Mapping[str, Layer]) -> dict[str, Layer]:
     """Return the layers with a cache for each application that uses one, sorted by name.
 
     That of the layer ``app`` keeps the cache's name, those of others have theirs after it: ``cache.news``. So no

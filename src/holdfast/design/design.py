@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 from holdfast.components import registry
 from holdfast.design import bind
-from holdfast.design.layer_conflicts import closed
-from holdfast.design.outgoing import outgoing
+from holdfast.design.egress import outgoing
+from holdfast.design.layer_conflicts import unreachable_layers
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
@@ -265,4 +265,4 @@ def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) ->
     instances = bind.place(spec, registry() if components is None else components)
     own = (finding for each in instances.values() for finding in each.component.rules.weaknesses(spec, each.layer))
     # Engines say the same of each layer that is one in the file.
-    return tuple(dict.fromkeys((*own, *closed(spec, instances))))
+    return tuple(dict.fromkeys((*own, *unreachable_layers(spec, instances))))

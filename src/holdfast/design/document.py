@@ -163,7 +163,7 @@ class HostEntry(Section):
 
 
 class SiteEntry(Section):
-    """One of two places. Each runs all layers: on the hosts that a layer names there, or else on all of its hosts."""
+    """One of two sites. Each runs all layers: on the hosts that a layer names there, or else on all of its hosts."""
 
     standby: bool = Field(
         default=False, description="It begins as a copy of the other site. Leave this as it is after a switch."

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.document import PromisesEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.validation_messages import Fault
+from holdfast.design.validation_messages import FieldError
 from holdfast.model.spec import Durability
 
 Addresses = Mapping[str, str]
@@ -54,19 +54,19 @@ def duplicates(addresses: Addresses) -> Iterator[tuple[str, str, str]]:
             yield name, f"duplicate address {text}: host {owner} has it already", "every host has its own"
 
 
-def unknown_hosts(layer: str, hosts: tuple[str, ...], known: frozenset[str]) -> Iterator[Fault]:
+def unknown_hosts(layer: str, hosts: tuple[str, ...], known: frozenset[str]) -> Iterator[FieldError]:
     """Yield a fault for every host of a layer that the document does not know, or that is listed twice."""
     for index, name in enumerate(hosts):
         path = ("layers", layer, "hosts", index)
         if name not in known:
             message = f"host {name!r} of layer {layer} is not in hosts"
-            yield Fault(path, message, did_you_mean(name, known), about=name)
+            yield FieldError(path, message, did_you_mean(name, known), about=name)
         elif name in hosts[:index]:
-            yield Fault(path, f"host {name} is listed twice in layer {layer}", "remove one")
+            yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")
 
 
-def contradictions(promises: PromisesEntry) -> Iterator[Fault]:
+def contradictions(promises: PromisesEntry) -> Iterator[FieldError]:
     """Yield a fault when the promised loss is less than the durability can keep."""
     if promises.rpo == 0 and promises.durability is Durability.PERFORMANCE:
         message = "rpo 0 contradicts durability performance, which may lose the last commits at a failover"
-        yield Fault(("promises", "rpo"), message, "remove rpo, or choose durability availability or protection")
+        yield FieldError(("promises", "rpo"), message, "remove rpo, or choose durability availability or protection")

@@ -7,14 +7,14 @@ from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from holdfast.design import rules
-from holdfast.design.cache_per_app import shared_out
+from holdfast.design import document_checks
+from holdfast.design.cache_per_app import split_caches
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry
 from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.schema import engines, keys_at, schema
 from holdfast.design.sites import site_faults, unfit, with_sites
-from holdfast.design.validate import settle
-from holdfast.design.validation_messages import Fault, Known, once
+from holdfast.design.validate import validate
+from holdfast.design.validation_messages import FieldError, Known, once
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec, Ssh
@@ -30,7 +30,7 @@ class Draft:
     """
 
     spec: Spec
-    faults: tuple[Fault, ...]
+    faults: tuple[FieldError, ...]
     broken: frozenset[str]
 
 
@@ -50,7 +50,7 @@ class Served:
 def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
     """Return what a document's plain data amounts to."""
     served = _served(components)
-    document, formal = settle(Document, data, (), served.known, _STAND_INS)
+    document, formal = validate(Document, data, (), served.known, _STAND_INS)
     assert document is not None, "stand-ins make a document of anything"
     names, declared = frozenset(_mapping(data, "hosts")), _mapping(data, "layers")
     found = {
@@ -82,7 +82,7 @@ def _served(components: Mapping[str, Component]) -> Served:
 
 def _layer(
     name: str, raw: Any, entry: LayerEntry | None, names: frozenset[str], served: Served
-) -> tuple[Layer | None, list[Fault]]:
+) -> tuple[Layer | None, list[FieldError]]:
     given = raw.get("kind") if isinstance(raw, dict) else None
     said = entry.kind if entry else given
     if given is not None and not isinstance(said, str):
@@ -94,13 +94,13 @@ def _layer(
     if not isinstance(raw, dict):
         return None, []
     # Without any host the fault is not in the layer.
-    unknown = list(rules.unknown_hosts(name, entry.hosts, names)) if entry and names else []
+    unknown = list(document_checks.unknown_hosts(name, entry.hosts, names)) if entry and names else []
     chosen = entry.engine if entry else raw.get("engine")
     engine = served.engines[kind][0] if chosen is None else chosen
     if engine not in served.engines[kind]:
         return None, [*unknown, *_unknown_engine(name, engine, served.engines[kind])]
     own = {key: each for key, each in raw.items() if key not in LayerEntry.model_fields}
-    options, faults = settle(
+    options, faults = validate(
         served.components[engine].options, own, ("layers", name), served.known_in(name, kind), {}
     )
     if entry is None or options is None or not names.issuperset(entry.hosts):
@@ -109,46 +109,46 @@ def _layer(
     return Layer(name, kind, engine, hosts, options), [*unknown, *faults]
 
 
-def _wrong_kind(name: str, kind: str, said: bool, served: Served) -> Iterator[Fault]:
+def _wrong_kind(name: str, kind: str, said: bool, served: Served) -> Iterator[FieldError]:
     """Yield what is wrong with the name and the kind of a layer; names of kinds and engines mean just these."""
     known = served.engines
     if kind not in known and said:
-        yield Fault(
+        yield FieldError(
             ("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", did_you_mean(kind, known)
         )
     elif said and name != kind and (name in known or name in served.components):
         message = f"a layer of kind {kind} cannot be called {name}"
-        yield Fault(("layers", name), message, "take another name", on_key=True)
+        yield FieldError(("layers", name), message, "take another name", on_key=True)
     elif name in served.components and name not in known:
         home = served.components[name].kind
         hint = f"{name} serves layer {home}: write {home}" if home else "take another name"
-        yield Fault(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
+        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
     elif kind not in known:
         hint = did_you_mean(name, known) if nearest(name, known) else f"say what it is by kind: {', '.join(known)}"
-        yield Fault(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
+        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
 
 
-def _unknown_engine(layer: str, engine: object, known: Iterable[str]) -> Iterator[Fault]:
+def _unknown_engine(layer: str, engine: object, known: Iterable[str]) -> Iterator[FieldError]:
     # An engine of the wrong kind is a fault of form, which is told already.
     if isinstance(engine, str):
         message = f"unknown engine {shown(engine)} of layer {layer}"
-        yield Fault(("layers", layer, "engine"), message, did_you_mean(engine, known))
+        yield FieldError(("layers", layer, "engine"), message, did_you_mean(engine, known))
 
 
-def _rules(document: Document, data: Mapping[str, Any]) -> Iterator[Fault]:
+def _rules(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
     for key in ("hosts", "layers"):
         if data.get(key) == {}:
-            yield Fault((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
+            yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
     addresses = _addresses(document)
-    network = rules.network_of(document.network, addresses)
+    network = document_checks.network_of(document.network, addresses)
     if document.network not in (None, network):
-        yield Fault(("network",), f"no host is in the network {document.network}", f"write {network}")
+        yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
     for name, message, hint in (
-        *rules.duplicates(addresses),
-        *rules.misplaced(network, document.network is not None, {} if document.sites else addresses),
+        *document_checks.duplicates(addresses),
+        *document_checks.misplaced(network, document.network is not None, {} if document.sites else addresses),
     ):
-        yield Fault(("hosts", name, "address"), message, hint)
-    yield from rules.contradictions(document.promises)
+        yield FieldError(("hosts", name, "address"), message, hint)
+    yield from document_checks.contradictions(document.promises)
 
 
 def _addresses(document: Document) -> dict[str, str]:
@@ -157,13 +157,13 @@ def _addresses(document: Document) -> dict[str, str]:
 
 def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
     addresses = _addresses(document)
-    network = rules.network_of(document.network, addresses)
+    network = document_checks.network_of(document.network, addresses)
     spare = _unused(network, {*addresses.values(), *(getattr(each.options, "vip", None) for each in layers.values())})
     return Spec(
         name=document.name,
         network=network,
         hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(names)),
-        layers=shared_out(layers),
+        layers=split_caches(layers),
         promises=_promises(document.promises),
         ssh=Ssh(document.ssh.user, document.ssh.port, document.ssh.key, dict(sorted(document.ssh.operators.items()))),
         drills_allowed=document.drills.allowed,

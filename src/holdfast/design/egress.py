@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from holdfast.model.component import Binding, Declaration
+from holdfast.model.egress import Outgoing, Reach, Trusting, UntrustedUser
 from holdfast.model.member import Member
-from holdfast.model.outgoing import Outgoing, Reach, Trusting, UntrustedUser
 from holdfast.model.spec import Spec
 from holdfast.model.terms import Terms
 

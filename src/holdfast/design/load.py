@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
-from hashlib import sha256
+from hashlib import file_digest, sha256
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
@@ -53,7 +53,6 @@ _DIGEST = re.compile(r"[0-9a-f]{64}(\+[0-9a-f]{64})?")
 _UNREAD = "0" * 64
 # What the address of a source has that is not beside the file.
 _ELSEWHERE = "://"
-_BLOCK_BYTES = 1024 * 1024
 # What editors and people leave beside a file: x~, #x#, .x.swp, x.bak, x.2.
 _COPY = r"[.#]?{}([~#].*|\.(bak|backup|old|orig|save|sw.|tmp|\d+))"
 
@@ -64,7 +63,7 @@ def load(path: Path, components: Components = None) -> Spec:
     spec = parse(text, str(path), _reader(path), components)
     sources = MappingProxyType(dict(_releases(path, text, spec, components)))
     spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
-    wrong = [each for each in _papers(path, spec, components) if isinstance(each, Problem)]
+    wrong = [each for each in _named_files(path, spec, components) if isinstance(each, Problem)]
     if wrong:
         raise SpecError(located(text, str(path), wrong))
     return spec
@@ -93,8 +92,8 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
 
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, those of the files that it names included."""
-    papers = (each for each in _papers(path, spec, components) if isinstance(each, Finding))
-    return (*spec_weaknesses(spec, components), *papers)
+    named = (each for each in _named_files(path, spec, components) if isinstance(each, Finding))
+    return (*spec_weaknesses(spec, components), *named)
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
@@ -188,7 +187,7 @@ def _releases(path: Path, text: str, spec: Spec, components: Components) -> Iter
             raise SpecError(located(text, str(path), [wrong])) from None
 
 
-def _papers(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
+def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Problem | Finding]:
     known = registry() if components is None else components
     yield from judged(spec, known, lambda name: small_text(path.parent / name), datetime.now(UTC))
     yield from _login(path, spec)
@@ -324,7 +323,7 @@ def _refuse_none(source: Path) -> None:
 def _pinned(release: Path) -> str:
     """Return the digest of the release that stands in for a source directory, "" when there is none.
 
-    One that was only tried does not: whoever has mended the directory wants what lies there now.
+    One that was only tried does not: whoever has fixed the directory wants what lies there now.
     """
     try:
         known = json.loads(release.read_text(encoding="utf-8"))
@@ -357,11 +356,8 @@ def _file_digest(path: Path) -> str:
         raise SourceError("does not exist", _similar(path))
     if not path.is_file():
         raise SourceError("is neither a file nor a directory")
-    whole = sha256()
     with path.open("rb") as file:
-        while block := file.read(_BLOCK_BYTES):
-            whole.update(block)
-    return whole.hexdigest()
+        return file_digest(file, "sha256").hexdigest()
 
 
 def _similar(path: Path) -> str:

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address
 
-from holdfast.design import rules
+from holdfast.design import document_checks
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
-from holdfast.design.validation_messages import Fault
+from holdfast.design.validation_messages import FieldError
 from holdfast.model.contract import Component
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
@@ -19,21 +19,21 @@ def site_of(document: Document, host: str) -> str:
     return named or next((name for name, each in document.sites.items() if not each.standby), "")
 
 
-def site_faults(document: Document) -> Iterator[Fault]:
+def site_faults(document: Document) -> Iterator[FieldError]:
     """Yield why the hosts of a document cannot be divided into its sites."""
     if document.sites and sorted(each.standby for each in document.sites.values()) != [False, True]:
         hint = "write sites: {north: {}, south: {standby: true}}"
-        yield Fault(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
+        yield FieldError(("sites",), "there must be two sites, and one of them is the standby", hint, on_key=True)
         return
     if not document.sites and "site" in document.promises.model_fields_set:
-        yield Fault(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
+        yield FieldError(("promises", "site"), "no second site could keep this promise", "add sites", on_key=True)
     used = {host: site_of(document, host) for host in document.hosts}
     for host, name in used.items():
         if name and name not in document.sites:
             hint = did_you_mean(name, document.sites) if document.sites else "list both sites under sites"
-            yield Fault(("hosts", host, "site"), f"site {name} of host {host} is not in sites", hint)
+            yield FieldError(("hosts", host, "site"), f"site {name} of host {host} is not in sites", hint)
     for name in sorted(document.sites.keys() - used.values()):
-        yield Fault(("sites", name), f"site {name} has no host", f"write site: {name} at a host", on_key=True)
+        yield FieldError(("sites", name), f"site {name} has no host", f"write site: {name} at a host", on_key=True)
 
 
 def with_sites(spec: Spec, document: Document) -> Spec:
@@ -43,7 +43,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
     for name, entry in sorted(document.sites.items(), key=lambda each: each[1].standby):
         network, vip = (None, None) if entry.standby else (document.network, spec.entry.vip)
         addresses = {host.name: host.address for host in hosts if host.site == name}
-        found = entry.network or rules.network_of(network, addresses)
+        found = entry.network or document_checks.network_of(network, addresses)
         sites.append(Site(name, found, entry.vip or vip or "", entry.standby))
     layers = {name: _at_both(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
     promises = SitePromises(document.promises.site.rto, document.promises.site.rpo)
@@ -60,20 +60,22 @@ def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
     )
 
 
-def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[Fault]:
+def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
     """Yield addresses outside the network of their site, and layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in document.hosts)
-        for name, message, _ in rules.misplaced(site.network, True, {host.name: host.address for host in hosts}):
-            yield Fault(("hosts", name, "address"), message, f"check its site, or set sites.{site.name}.network")
+        for name, message, _ in document_checks.misplaced(
+            site.network, True, {host.name: host.address for host in hosts}
+        ):
+            yield FieldError(("hosts", name, "address"), message, f"check its site, or set sites.{site.name}.network")
         vip = document.sites[site.name].vip
         if vip and IPv4Address(vip) not in site.network and not spec.entry.moved_by_provider:
-            yield Fault(("sites", site.name, "vip"), f"vip {vip} lies outside the network {site.network}")
+            yield FieldError(("sites", site.name, "vip"), f"vip {vip} lies outside the network {site.network}")
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"
-        yield Fault(("sites", second.name), message, "for racks in one network, use zone instead", on_key=True)
+        yield FieldError(("sites", second.name), message, "for racks in one network, use zone instead", on_key=True)
     for layer in spec.layers.values():
         if not components[layer.engine].two_sites:
             message = f"layer {layer.written} ({layer.engine}) cannot be replicated to a second site yet"
-            yield Fault(("layers", layer.written), message, "remove the layer, or the second site", on_key=True)
+            yield FieldError(("layers", layer.written), message, "remove the layer, or the second site", on_key=True)

@@ -63,21 +63,21 @@ def phases_of(now: Layout, target: Design, without: frozenset[str]) -> tuple[Pha
         return ()
     early = {host.name for host in (*displaced(now, target), *dead(now, target, without))}
     layers = _layers(target)
-    goal = {name: layer.hosts for name, layer in layers.items()}
+    desired = {name: layer.hosts for name, layer in layers.items()}
     old, kept = _former_hosts(now, target, early)
     known = {host.name: host for host in now.hosts}
     fresh = {host.name: host for host in target.spec.hosts}
     # The file's options may name any of its hosts, so every design on the way has them all.
-    before = _design(target, (fresh | known).values(), goal | old)
-    hosts = {name: tuple(sorted({*goal[name], *kept.get(name, ())})) for name in goal}
-    if hosts == goal | old and not early and not now.unsettled:
-        hosts = _shrunk(hosts, goal)
+    before = _design(target, (fresh | known).values(), desired | old)
+    hosts = {name: tuple(sorted({*desired[name], *kept.get(name, ())})) for name in desired}
+    if hosts == desired | old and not early and not now.unsettled:
+        hosts = _shrunk(hosts, desired)
     phases = []
-    while hosts != goal:
+    while hosts != desired:
         used = {name: known[name] for own in hosts.values() for name in own if name in known}
         after = _design(target, (used | fresh).values(), hosts)
         phases.append(_phase(now, before, after))
-        now, before, hosts = layout_of(after), after, _shrunk(hosts, goal)
+        now, before, hosts = layout_of(after), after, _shrunk(hosts, desired)
     return (*phases, _phase(now, before, target))
 
 
@@ -141,13 +141,13 @@ def _former_hosts(now: Layout, target: Design, early: set[str]) -> tuple[dict[st
     return old, kept
 
 
-def _shrunk(hosts: Places, goal: Places) -> dict[str, tuple[str, ...]]:
+def _shrunk(hosts: Places, desired: Places) -> dict[str, tuple[str, ...]]:
     """Take hosts from each layer, but no majority: those that stay count the others until they are told."""
     found = {}
     for name, own in hosts.items():
-        spare = [host for host in own if host not in goal[name]]
+        spare = [host for host in own if host not in desired[name]]
         leaving = spare[: (len(own) - 1) // 2] if len(own) > QUORUM_FROM else spare
-        found[name] = goal[name] if leaving == spare else tuple(host for host in own if host not in leaving)
+        found[name] = desired[name] if leaving == spare else tuple(host for host in own if host not in leaving)
     return found
 
 

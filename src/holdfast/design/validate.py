@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from holdfast.design.validation_messages import Fault, Known, existing, faults
+from holdfast.design.validation_messages import FieldError, Known, existing, faults
 from holdfast.design.yamltext import Fraction, Path, Whole
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -17,16 +17,16 @@ Model = TypeVar("Model", bound=BaseModel)
 _ROUNDS = 8
 
 
-def settle(
+def validate(
     model: type[Model], data: Mapping[str, Any], at: Path, known: Known, stand_ins: Mapping[str, Any]
-) -> tuple[Model | None, list[Fault]]:
+) -> tuple[Model | None, list[FieldError]]:
     """Return the model of the data, without its faulty parts when it has some, and the faults.
 
     ``at``: the path of the data in the document; ``stand_ins``: values for keys nothing can do without.
     The model is None when too little is left of the data.
     """
     rest = deepcopy(dict(data))
-    found: list[Fault] = []
+    found: list[FieldError] = []
     for _ in range(_ROUNDS):
         try:
             # As JSON: the library is strict about kinds there, yet takes lists for tuples and texts for enums.

@@ -41,7 +41,7 @@ Known = Callable[[Path], frozenset[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class FieldError:
     """A fault and the path of keys it belongs to.
 
     ``on_key``: the key itself is wrong, not its value; ``lacks``: the key that is missing there; ``empty``: a part
@@ -58,7 +58,7 @@ class Fault:
     about: str = ""
 
 
-def faults(errors: Iterable[Any], data: Any, at: Path, known: Known) -> list[Fault]:
+def faults(errors: Iterable[Any], data: Any, at: Path, known: Known) -> list[FieldError]:
     """Translate a model's errors about the data at a path; ``known`` gives the keys that a mapping may have."""
     located = [(existing(data, each["loc"]), each) for each in errors]
     unknown = [_unknown((*at, *path), known) for path, each in located if each["type"] == "extra_forbidden"]
@@ -68,13 +68,13 @@ def faults(errors: Iterable[Any], data: Any, at: Path, known: Known) -> list[Fau
     return [*unknown, *bad_keys, *missing, *_wrong_values(at, wrong)]
 
 
-def once(found: Iterable[Fault]) -> tuple[Fault, ...]:
+def once(found: Iterable[FieldError]) -> tuple[FieldError, ...]:
     """Return faults without those that only follow from another one: one cause is told once."""
     every = tuple(found)
     strange = {each.path for each in every if each.on_key}
     hollow = {each.path[:-1] for each in every if each.empty and each.path not in strange}
 
-    def follows(each: Fault) -> bool:
+    def follows(each: FieldError) -> bool:
         inside = any(each.path[:length] in strange for length in range(1, len(each.path) + (not each.on_key)))
         misspelt = any(path[:-1] == each.path and nearest(str(path[-1]), {each.lacks}) for path in strange)
         # The name of a section among the hosts, or strange keys beside an empty part: they are indented wrongly.
@@ -116,9 +116,9 @@ def _is_key_error(error: Any) -> bool:
     return error["type"] in {"extra_forbidden", "missing"} or error["loc"][-1:] == ("[key]",)
 
 
-def _unknown(path: Path, known: Known) -> Fault:
+def _unknown(path: Path, known: Known) -> FieldError:
     message = f"unknown key {str(path[-1])!r} in {where(path[:-1])}"
-    return Fault(path, message, _meant(str(path[-1]), path[:-1], known), on_key=True)
+    return FieldError(path, message, _meant(str(path[-1]), path[:-1], known), on_key=True)
 
 
 def _meant(key: str, parent: Path, known: Known) -> str:
@@ -135,18 +135,18 @@ def _homes(parent: Path, known: Known) -> list[Path]:
     return [place for place in (*sections, *layers, ()) if place != parent]
 
 
-def _bad_key(path: Path, error: Any) -> Fault:
+def _bad_key(path: Path, error: Any) -> FieldError:
     name = shown(str(path[-1]))
     words = _words(error).removesuffix(f", not {name}")
-    return Fault(path, f"the name {name} in {where(path[:-1])} {words}", _hint(error), on_key=True)
+    return FieldError(path, f"the name {name} in {where(path[:-1])} {words}", _hint(error), on_key=True)
 
 
-def _missing(at: Path, path: Path, error: Any) -> Fault:
+def _missing(at: Path, path: Path, error: Any) -> FieldError:
     place, key = (*at, *path), str(error["loc"][-1])
-    return Fault(place, f"missing key {key!r} in {where(place)}", lacks=key)
+    return FieldError(place, f"missing key {key!r} in {where(place)}", lacks=key)
 
 
-def _wrong_values(at: Path, located: list[tuple[Path, Any]]) -> list[Fault]:
+def _wrong_values(at: Path, located: list[tuple[Path, Any]]) -> list[FieldError]:
     ordered = sorted(located, key=lambda pair: tuple(map(str, pair[0])))
     groups = [(path, [each for _, each in group]) for path, group in groupby(ordered, key=lambda pair: pair[0])]
     inner = {path[:length] for path, _ in groups for length in range(len(path))}
@@ -154,16 +154,16 @@ def _wrong_values(at: Path, located: list[tuple[Path, Any]]) -> list[Fault]:
     return [_wrong((*at, *path), errors) for path, errors in groups if path not in inner]
 
 
-def _no_value(path: Path, wanted: str) -> Fault:
+def _no_value(path: Path, wanted: str) -> FieldError:
     example = _EXAMPLES.get((str(path[0]), len(path)))
     free = "" if example or path[-1] in _REQUIRED or isinstance(path[-1], int) else ", or leave it out"
     if wanted == "a mapping of keys":
         hint = f"indent what belongs to it below it{free}" + (f", for example {example}" if example else "")
-        return Fault(path, f"{where(path)} has no value", hint, empty=True)
-    return Fault(path, f"{where(path)} has no value", f"give it {wanted or 'one'}{free}")
+        return FieldError(path, f"{where(path)} has no value", hint, empty=True)
+    return FieldError(path, f"{where(path)} has no value", f"give it {wanted or 'one'}{free}")
 
 
-def _wrong(path: Path, errors: list[Any]) -> Fault:
+def _wrong(path: Path, errors: list[Any]) -> FieldError:
     if all(each["input"] is None for each in errors) and not any(each["type"] in _KINDS for each in errors):
         return _no_value(path, "")
     kinds = [_KINDS[each["type"]] for each in errors if each["type"] in _KINDS]
@@ -172,10 +172,10 @@ def _wrong(path: Path, errors: list[Any]) -> Fault:
     # A value of several allowed kinds has a fault for each of them.
     choices = sorted({_words(each) for each in errors if each["type"] not in _KINDS})
     if len(choices) + len(kinds) > 1 and all(words.startswith("must be ") for words in choices):
-        return Fault(path, f"{where(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
+        return FieldError(path, f"{where(path)} {' or '.join([*choices, *dict.fromkeys(kinds)])}")
     words, hint = choices[0], next(filter(None, map(_hint, errors)), "")
     joint = "" if words.startswith(("must ", "cannot ")) else ":"
-    return Fault(path, f"{where(path)}{joint} {words}", hint)
+    return FieldError(path, f"{where(path)}{joint} {words}", hint)
 
 
 def _hint(error: Any) -> str:
@@ -183,11 +183,11 @@ def _hint(error: Any) -> str:
     return str(getattr(error.get("ctx", {}).get("error"), "hint", ""))
 
 
-def _wrong_kind(path: Path, wanted: list[str], given: Any) -> Fault:
+def _wrong_kind(path: Path, wanted: list[str], given: Any) -> FieldError:
     if given is None:
         return _no_value(path, " or ".join(wanted))
     message = f"{where(path)} must be {' or '.join(wanted)}, not {_kind(given)}"
-    return Fault(path, message, _kind_hint(path, wanted, given))
+    return FieldError(path, message, _kind_hint(path, wanted, given))
 
 
 def _kind(given: Any) -> str:

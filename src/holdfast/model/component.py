@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Generic, Literal, TypeGuard, TypeVar
 
+from holdfast.model.egress import Outgoing, UntrustedUser
 from holdfast.model.member import Member
-from holdfast.model.outgoing import Outgoing, UntrustedUser
 from holdfast.model.probes import Probe
 from holdfast.model.spec import Host, Layer, Options, Spec
 from holdfast.model.task import Task

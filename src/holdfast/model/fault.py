@@ -20,7 +20,7 @@ HYPERVISOR = ""
 class Evidence:
     """What shows that an injection works: a command for its place, run while it is in force, and a pure reader.
 
-    ``read`` returns a sentence with the figures ("1,204 frames dropped"), or "" when there is no evidence.
+    ``read`` returns a sentence with the numbers ("1,204 frames dropped"), or "" when there is no evidence.
     """
 
     argv: Argv

@@ -46,7 +46,7 @@ class MonitoringOptions(Options):
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """A chart for people: its title, the unit of its figures, and an expression in PromQL with a curve for each host.
+    """A chart for people: its title, the unit of its values, and an expression in PromQL with a curve for each host.
 
     ``$range`` stands in it for the time between two points.
     """
@@ -69,7 +69,7 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class MetricsTerms(Terms):
-    """Figures that an engine tells of itself over TLS, to whoever has a certificate for them.
+    """Metrics that an engine exposes over TLS, to whoever has a certificate for them.
 
     ``to_all``: it wants none, and would refuse this one.
     ``alerts``: those that they justify. ``records``: expressions that others may use, by a name that no engine has.

@@ -46,8 +46,8 @@ class Reading:
     """What an output means: health, role (leader, replica, holder, …; "" for none) and the reason in words.
 
     ``warnings``: what will go wrong unless somebody acts. The member is still healthy, so no gate waits for them.
-    ``remedy``: what helps, where the reader can tell; a command only if it can mend just this.
-    ``lasting``: it gets all of its data, which may take hours and ends by itself: no gate loses patience meanwhile.
+    ``remedy``: what helps, where the reader can tell; a command only if it fixes exactly this.
+    ``lasting``: it is receiving a full copy of its data, which may take hours: no gate times out meanwhile.
     ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
     ``available``: False when this host has nothing to examine. Nobody waits for that, and nobody calls it healthy.
     ``timed_out``: a probe got no answer in time, so a role, a fact or a job that is missing here may be there.
@@ -144,7 +144,7 @@ def _journal(units: tuple[str, ...]) -> str:
 
 
 def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
-    """Say what helps where the reader does not: an apply mends what a plan shows, the journal tells the rest."""
+    """Say what helps where the reader does not: an apply repairs what a plan shows, the journal tells the rest."""
     if reading.remedy or reading.state not in (State.DEGRADED, State.DOWN):
         return reading
     more = f"; if that shows nothing, {_journal(units)}" if units else ""

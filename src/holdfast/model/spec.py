@@ -27,7 +27,7 @@ class Options(BaseModel):
 
     @property
     def copies_itself(self) -> bool:
-        """Whether its engine makes its own backups, and needs places that keep them."""
+        """Whether its engine makes its own backups, and needs repositories for them."""
         return False
 
     @property
@@ -139,7 +139,7 @@ class Durability(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """One of two places, each with a complete cluster. ``vip``: its floating address, "" for none.
+    """One of two sites, each with a complete cluster. ``vip``: its floating address, "" for none.
 
     ``standby``: it begins as a copy of the other one. Only the servers know which one is in charge now.
     """

@@ -192,10 +192,10 @@ class SharedFolderTerms(Terms):
     unit: str
 
 
-class FiguresTerms(Terms):
+class MetricsStoreTerms(Terms):
     """A server that keeps metrics and answers questions about them."""
 
-    kind = "figures"
+    kind = "metrics-store"
 
 
 @dataclass(frozen=True, slots=True)

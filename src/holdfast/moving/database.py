@@ -12,14 +12,14 @@ from holdfast.model.dump import Answer, Contents, DumpError, Dumps, Refusal, Tal
 from holdfast.model.errors import UsageError
 from holdfast.model.sql import SqlTerms
 from holdfast.model.terms import LocalSqlTerms
-from holdfast.moving.source import Source
+from holdfast.moving.source import InputFile
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, WireError
 from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
-LOGIN_S = 20.0
+LOGIN_TIMEOUT_S = 20.0
 AS_BEFORE = "No data was changed: run the same command again"
 DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
 
@@ -50,7 +50,7 @@ def database_of(design: Design, application: str) -> Database:
     return Database(layer, hosts, routes[0].offer.port, servers[0].need.account, terms, terms.dumps)
 
 
-def contents_of(source: Source, database: Database) -> Contents:
+def contents_of(source: InputFile, database: Database) -> Contents:
     """Read a whole dump. Raises DumpError when it cannot be loaded into a database."""
     if not database.dumps.known(source.begin()):
         what = f"{source.path} is not a dump for layer {database.layer}"
@@ -70,7 +70,7 @@ async def open_session(fleet: Fleet, database: Database, password: str, ca: Path
                 raise WireError(fleet.unreachable.get(host, f"{host}: no answer"))
             port = await fleet.wires[host].forward(database.port)
             address = SqlAddress(port, database.name, database.name, password, ca)
-            return await OPENERS[database.terms.dialect.driver](address, LOGIN_S)
+            return await OPENERS[database.terms.dialect.driver](address, LOGIN_TIMEOUT_S)
         except (WireError, NotSentError) as error:
             reasons.append(f"{host}: {error}" if isinstance(error, NotSentError) else str(error))
     raise WireError("\n".join((*reasons, "cannot connect to the database: see holdfast status")))
@@ -101,7 +101,7 @@ async def converse(session: BulkSession, talk: Talk[T], when_lost: str = AS_BEFO
             raise WireError(f"{why}. {when_lost}") from error
 
 
-async def load(session: BulkSession, source: Source, database: Database, replace: bool) -> tuple[str, ...]:
+async def load(session: BulkSession, source: InputFile, database: Database, replace: bool) -> tuple[str, ...]:
     """Load a dump: all of it, or nothing. Returns what the database would not take, and the dump can do without."""
     try:
         in_place = await converse(session, database.dumps.load(source.pieces(), database.name, replace))

@@ -20,7 +20,7 @@ _DAMAGED = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZ
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class InputFile:
     """A file; ``heard`` learns how many bytes of it, as it lies there, have been read."""
 
     path: Path

@@ -71,7 +71,7 @@ class Upload:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class UploadFolder:
     """A folder of an application on one of its hosts, and how a command is run there as the application."""
 
     member: Member
@@ -83,7 +83,7 @@ class Place:
         return self.command(("sh", "-c", script, "import", self.folder, mark, self.member.host))
 
 
-def places_of(design: Design, application: str, folder: str) -> tuple[Place, ...]:
+def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return the folder that is meant ("": the only one) on every host. Raises UsageError when that is not clear."""
     options = design.spec.layers[application].options
     known = options.files if isinstance(options, SiteOptions) else ()
@@ -94,9 +94,9 @@ def places_of(design: Design, application: str, folder: str) -> tuple[Place, ...
         raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(known)}")
     component = design.components[design.serving(application)]
 
-    def place(member: Member) -> Place:
+    def place(member: Member) -> UploadFolder:
         make, context = component.releases.command, design.contexts[member]
-        return Place(member, folder or known[0], lambda words: make(context, words) if make else words)
+        return UploadFolder(member, folder or known[0], lambda words: make(context, words) if make else words)
 
     return tuple(place(member) for member in design.of(design.serving(application)))
 
@@ -192,9 +192,9 @@ async def packed(path: Path, folder: str, heard: Callable[[int], None]) -> Async
     yield tarfile.TarInfo(_LAST).tobuf(tarfile.GNU_FORMAT) + b"\0" * 2 * _BLOCK
 
 
-async def look(fleet: Fleet, places: tuple[Place, ...]) -> dict[Place, Size]:
+async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFolder, Size]:
     """Return what is there, by place; hosts that share a folder have one place. Raises WireError."""
-    mark, found = secrets.token_hex(8), dict[Place, Size]()
+    mark, found = secrets.token_hex(8), dict[UploadFolder, Size]()
     for place in places:
         if place.member.host not in fleet.wires:
             raise WireError(f"{fleet.unreachable[place.member.host]}: its files would be missing there")
@@ -209,7 +209,7 @@ async def look(fleet: Fleet, places: tuple[Place, ...]) -> dict[Place, Size]:
     return found
 
 
-async def send(wire: Wire, place: Place, archive: AsyncIterator[bytes]) -> Size:
+async def send(wire: Wire, place: UploadFolder, archive: AsyncIterator[bytes]) -> Size:
     """Put files into a folder, in the place of all that is there; return what is there then. Raises WireError."""
     last = ""
     async for line in wire.lines(place.run(_TAKE), archive):
@@ -217,7 +217,7 @@ async def send(wire: Wire, place: Place, archive: AsyncIterator[bytes]) -> Size:
     return _size(last)
 
 
-async def _run(fleet: Fleet, place: Place, argv: tuple[str, ...]) -> str:
+async def _run(fleet: Fleet, place: UploadFolder, argv: tuple[str, ...]) -> str:
     done = await fleet.wires[place.member.host].run(argv, timeout_s=600)
     if done.exit_code:
         words = " / ".join(done.stderr.strip().splitlines()[-3:])

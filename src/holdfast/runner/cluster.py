@@ -125,7 +125,7 @@ class Cluster:
             return dict.fromkeys(members, NOT_ASKED) | await observe(self.design, fleet, frozenset(members))
 
     async def backups(self, thorough: bool = False) -> tuple[Backups, ...]:
-        """Return what is kept of every database, and where; ``thorough``: new log is sent to see whether it arrives.
+        """Return what is kept of every database, and where; ``thorough``: also test that WAL or binlog arrives.
 
         Raises UnreachableError when no host answers.
         """

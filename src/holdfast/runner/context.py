@@ -1,4 +1,4 @@
-"""What every act on a cluster needs at hand: the design, the wires, the values, and somebody to tell."""
+"""What every step of a run needs at hand: the design, the connections, the secrets, and where to report."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ from holdfast.runner.fleet import Fleet
 
 @dataclass(frozen=True, slots=True)
 class RunContext:
-    """A cluster being worked on.
+    """The context of one run on a cluster.
 
     ``packed``: the file with a content of releases. ``gate_timeout_s``: how long a changed member may take to
     become healthy. ``hidden``: what must never be told, with its name. ``successors``: by component, the hosts that

@@ -182,7 +182,7 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool) -> tuple[Ba
     async def one(host: str, wire: Wire) -> tuple[Backups, ...]:
         able = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
         questions = [ask(design.contexts[member], thorough) for member, ask in able if ask]
-        # Side by side: a place that is dead takes its time.
+        # Side by side: a dead repository takes its time.
         said = await asyncio.gather(*(wire.run(each.argv, timeout_s=each.timeout_s) for each in questions))
         return tuple(one for each, output in zip(questions, said, strict=True) for one in each.read(output))
 
@@ -216,7 +216,7 @@ def _probes_of_all(design: Design, members: Iterable[Member]) -> dict[str, tuple
 
 
 def probes_to_run(design: Design, members: Iterable[Member], factor: int = 1) -> list[Data]:
-    """Return the probes of a host's members as they travel, with so many times their limits."""
+    """Return the probes of a host's members as they travel, with their timeouts multiplied by ``factor``."""
     return [
         {"key": key, "argv": list(probe.argv), "timeout_s": probe.timeout_s * factor}
         for key, (_, probe) in _probes_of_all(design, members).items()

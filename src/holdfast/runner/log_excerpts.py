@@ -1,4 +1,4 @@
-"""An engine's own last words: which of its log lines says why it does not run, and what of that a person reads."""
+"""Finding the journal line that says why a service does not run, and trimming it for a person to read."""
 
 import json
 import re

@@ -34,7 +34,7 @@ class Restart:
 
 @dataclass(frozen=True, slots=True)
 class MatchRelease:
-    """An application comes to fit its data, which went back in time; nothing is done when they know its release.
+    """After a restore, an application's release is matched to its data; nothing is done if they match already.
 
     ``release``: the one that is live. ``back_to`` chooses the one that they fit, and returns the design with it; None
     when that is not wanted or no longer there: then the live one prepares the data anew.
@@ -87,9 +87,9 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
 
 
 def back_up(design: Design, asked: datetime, without: frozenset[str]) -> Operation:
-    """Return how a backup is made now in every place that keeps some, but for hosts left out on purpose.
+    """Return how a backup is made now in every repository, but for hosts left out on purpose.
 
-    Raises RunError when there is no such place.
+    Raises RunError when there is none.
     """
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():

@@ -1,4 +1,4 @@
-"""After data went back in time: the applications that they belong to fit them again."""
+"""After a restore: each application gets the release that matches its data, or migrates the data again."""
 
 import asyncio
 import time
@@ -34,7 +34,7 @@ async def prepared(design: Design, fleet: Fleet, component: str) -> Mapping[str,
 
 
 async def match_release(ctx: RunContext, step: MatchRelease) -> None:
-    """Let an application fit its data. Raises RunError."""
+    """Match an application's release to its restored data. Raises RunError."""
     until = time.monotonic() + TIMEOUT_S
     while (known := await prepared(ctx.design, ctx.fleet, step.component)) is None:
         if time.monotonic() > until:

@@ -230,12 +230,8 @@ def split(tree: Tree, folder: Path) -> Split:
         with tarfile.open(own, "w") as tar:
             _add([rest.pop(each) for each in members], tar)
         apart.append((name, own, 0o644))
-    names = {name: _piece_of(path, mode) for name, path, mode in apart}
+    names = {name: piece_name(_sha256(path), mode) for name, path, mode in apart}
     return Split(names, {names[name]: (names[name], path, mode) for name, path, mode in apart}, tuple(rest.values()))
-
-
-def _piece_of(path: Path, mode: int) -> str:
-    return piece_name(_sha256(path), mode)
 
 
 def _sha256(path: Path) -> str:

@@ -107,7 +107,7 @@ class Transition:
     async def _sick(self, fleet: Fleet) -> list[str]:
         first = self.phases[0]
         if first.start.unsettled:
-            # A cut apply may have left a member half changed, and only going on mends it. The gates still hold.
+            # A cut apply may have left a member half changed, and only continuing repairs it. The gates still hold.
             return []
         needed = frozenset(each for phase in self.phases for name in phase.regrouped for each in first.staying(name))
         return [
@@ -118,7 +118,7 @@ class Transition:
         ]
 
     async def _empty_archives(self, fleet: Fleet) -> list[str]:
-        """Name data whose backups are all in places that are given up."""
+        """Name data whose backups are all in repositories that are given up."""
         first, engines = self.phases[0], self.phases[-1].after.components
         names = [name for name in first.start.archives if name in engines and engines[name].backups.inventory]
         lasting = {place for name in names for place in lasting_archives(self.phases, name)}

@@ -11,7 +11,7 @@ from holdfast.model.backup import Backups
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.text import clean, unique
 
-_TITLES = ("kept on", "restorable from (UTC)", "to", "backups", "size there", "restore proven")
+_TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
 _UNITS = ("B", "kB", "MB", "GB", "TB")
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 
+from holdfast.capacity.fixed_rate import Tally
 from holdfast.capacity.measure import Capacity
-from holdfast.capacity.steady import Tally
 from holdfast.views.page import BLANK, Line, Page, say
 
 
@@ -28,7 +28,7 @@ def tally_lines(found: Tally, what: str, limit_s: float) -> Page:
 def _lines(found: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
     whole, *others = found
     yield say((f"{whole.per_s:.0f} requests a second", "bold"), f" are served in time ({conditions})")
-    yield say(f"processors work {whole.request_ms:.1f} ms for each, on all servers together", indent=2)
+    yield say(f"each takes {whole.request_ms:.1f} ms of processor time, over all servers", indent=2)
     yield from _limit(whole)
     for each in others:
         yield BLANK
@@ -38,7 +38,7 @@ def _lines(found: tuple[Capacity, ...], conditions: str) -> Iterator[Line]:
 
 
 def _limit(found: Capacity) -> Iterator[Line]:
-    yield say("at its limit: ", (found.limit.what, "yellow"), indent=2, hang=2)
+    yield say("bottleneck: ", (found.limit.what, "yellow"), indent=2, hang=2)
     for each in found.limit.evidence:
         yield say(each, indent=4, hang=2)
     if found.limit.remedy:

@@ -184,7 +184,10 @@ def _interruptions(plan: Plan) -> Text:
     found = [
         Text(words, EFFECTS[effect])
         for effect, words in (
-            (Effect.TAKEOVER, f"{counted(len(plan.takeovers), 'service')} not of Holdfast's (for good)"),
+            (
+                Effect.TAKEOVER,
+                f"{counted(len(plan.takeovers), 'service')} that Holdfast does not manage (stopped permanently)",
+            ),
             (Effect.FAILOVER, f"{counted(counts[Effect.FAILOVER], 'failover')} (planned, by switchover)"),
             (Effect.RESTART, f"{counted(counts[Effect.RESTART], 'restart')} (one member at a time)"),
         )

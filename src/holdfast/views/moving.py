@@ -8,7 +8,7 @@ from rich.text import Text
 from holdfast.model.dump import Contents
 from holdfast.moving.uploads import Size
 from holdfast.views.backups import size_words
-from holdfast.views.page import Page, columns
+from holdfast.views.page import Page, columns, titles
 from holdfast.views.text import clean, counted, listed
 
 SHOWN = 20
@@ -36,7 +36,7 @@ def arrival_lines(
     contents: Contents | None, there: Mapping[str, int | None], files: Mapping[str, Size], sent: Size
 ) -> RenderableType:
     """Return what was sent beside what is there: every difference, and of the rest the largest."""
-    rows = [_titles("", "sent", "there")]
+    rows = [titles("", "sent", "there")]
     if contents:
         wrong = [name for name in contents.rows if contents.rows[name] != there.get(name)]
         largest = sorted(contents.rows, key=lambda name: -contents.rows[name])
@@ -56,10 +56,6 @@ def arrival_lines(
         rows.append(_row(f"files {place}", sent.files, size.files))
         rows.append(_row(f"bytes {place}", sent.size_bytes, size.size_bytes))
     return Page(columns(rows))
-
-
-def _titles(*words: str) -> tuple[Text, ...]:
-    return tuple(Text(word, "bold") for word in words)
 
 
 def _row(what: str, sent: int, there: int | None) -> tuple[Text, ...]:

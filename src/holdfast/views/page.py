@@ -53,6 +53,11 @@ def say(*parts: str | Text | tuple[str, str], indent: int = 0, hang: int = 0) ->
 BLANK = Line(Text())
 
 
+def titles(*words: str) -> tuple[Text, ...]:
+    """Return the heading row of a table."""
+    return tuple(Text(word, "bold") for word in words)
+
+
 def columns(rows: Iterable[Sequence[Text]], indent: int = 0) -> tuple[Line, ...]:
     """Return rows with their cells in columns; only the last column may grow without limit."""
     table = [list(row) for row in rows]

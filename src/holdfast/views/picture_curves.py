@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from holdfast.model.member import Member
-from holdfast.views.layout import BOX_HEIGHT, GUTTER, Box, Layout
 from holdfast.views.picture import Link
+from holdfast.views.picture_layout import BOX_HEIGHT, GUTTER, Box, PictureLayout
 from holdfast.views.text import unique
 
 # Room left and right of the outermost ports of a box, and between two tracks of a gutter.
@@ -19,7 +19,7 @@ _BEND = 30
 class Ports:
     """Where curves leave and reach boxes: one port for each component at the other end."""
 
-    layout: Layout
+    layout: PictureLayout
     below: Mapping[str, tuple[str, ...]]
     above: Mapping[str, tuple[str, ...]]
 
@@ -39,7 +39,7 @@ def _port(box: Box, others: tuple[str, ...], other: str) -> float:
     return box.x + _PORT_PAD + step * (others.index(other) + 1)
 
 
-def drawable(layout: Layout, found: Iterable[Link]) -> tuple[Link, ...]:
+def drawable(layout: PictureLayout, found: Iterable[Link]) -> tuple[Link, ...]:
     """Return the links that the picture shows: connections between members that have boxes, downwards."""
     return tuple(
         link
@@ -51,7 +51,7 @@ def drawable(layout: Layout, found: Iterable[Link]) -> tuple[Link, ...]:
     )
 
 
-def ports(layout: Layout, found: Iterable[Link]) -> Ports:
+def ports(layout: PictureLayout, found: Iterable[Link]) -> Ports:
     """Return the ports of all links; the nearest row gets the middle-left one, so that curves rarely cross."""
     pairs = unique((link.client.component, link.server.component) for link in found)
     names = [row.component for row in layout.rows]
@@ -68,7 +68,7 @@ def curve(where: Ports, link: Link) -> str:
     return _around(start, end, _track(where, link), where.layout.boxes[link.server])
 
 
-def _obstacles(layout: Layout, link: Link) -> bool:
+def _obstacles(layout: PictureLayout, link: Link) -> bool:
     """Return whether boxes of the server's column, or of other columns, lie on the direct way."""
     upper, lower = layout.row_of(link.client.component), layout.row_of(link.server.component)
     between = [row.component for row in layout.rows[upper + 1 : lower]]
@@ -98,7 +98,7 @@ def _around(start: tuple[float, float], end: tuple[float, float], x: float, serv
     return f"M{x1:g} {y1:g}{down}C{x:g} {y2 - 6:g} {x2:g} {y2 - _BEND + 4:g} {x2:g} {y2:g}"
 
 
-def between_neighbours(layout: Layout, component: str, hosts: Iterable[str]) -> str:
+def between_neighbours(layout: PictureLayout, component: str, hosts: Iterable[str]) -> str:
     """Return the path that joins the members of one component side by side."""
     boxes = sorted((layout.boxes[Member(component, host)] for host in hosts), key=lambda box: box.x)
     y = boxes[0].y + BOX_HEIGHT / 2

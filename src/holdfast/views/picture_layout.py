@@ -68,7 +68,7 @@ class Label:
 
 
 @dataclass(frozen=True)
-class Layout:
+class PictureLayout:
     """The whole picture: its size, and the places of zones, hosts, members and chips (members of the system)."""
 
     width: float
@@ -85,7 +85,7 @@ class Layout:
         return next(index for index, row in enumerate(self.rows) if row.component == component)
 
 
-def lay_out(design: Design) -> Layout:
+def lay_out(design: Design) -> PictureLayout:
     """Return the places of everything in a design's picture."""
     top = TITLE_HEIGHT + DOOR_HEIGHT
     first_row = top + ZONE_HEAD + CARD_HEAD
@@ -98,7 +98,7 @@ def lay_out(design: Design) -> Layout:
     drawn = max(zone.right for zone in zone_boxes.values())
     width = max(drawn + MARGIN, MIN_WIDTH)
     door = Box((MARGIN + LABELS_WIDTH + drawn) / 2 - 112, TITLE_HEIGHT, 224, 50)
-    return Layout(
+    return PictureLayout(
         width=width,
         height=top + ZONE_HEAD + card_height + ZONE_PAD + LEGEND_HEIGHT,
         rows=lines,
@@ -116,7 +116,7 @@ def _words(design: Design, component: str) -> tuple[str, ...]:
     return (layer,) if layer else tuple(offered(design, component))
 
 
-def labels(layout: Layout) -> tuple[Label, ...]:
+def labels(layout: PictureLayout) -> tuple[Label, ...]:
     """Return the labels of the rows, neighbours of one layer under one label."""
     groups = [(words, list(own)) for words, own in groupby(layout.rows, key=lambda row: row.words)]
     return tuple(Label(words, own[0].y, own[-1].y + BOX_HEIGHT) for words, own in groups if words)

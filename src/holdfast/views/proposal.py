@@ -40,7 +40,7 @@ def _alternatives(found: Proposal) -> Iterator[Line]:
     yield say(("Alternatives", "bold"), " (Holdfast builds the clusters)")
     yield from columns([*([Text(each, "dim") for each in head] for head in heads), *rows], indent=2)
     place = amount(PLACE_S[found.answers.hosting])
-    legend = f"Estimates, with prices of {found.prices.date}. They assume that the place fails for {place} a year."
+    legend = f"Estimates, with prices of {found.prices.date}. They assume that the site is down for {place} a year."
     yield say((legend, "dim"), indent=2)
     yield BLANK
     told: set[str] = set()

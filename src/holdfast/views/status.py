@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
+from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 from holdfast.design.cluster_status import Status
@@ -39,11 +39,6 @@ class StatusView:
         fits = max(line.text.cell_len for line in grid) <= options.max_width
         whole = grid if fits else _roll(self.status)
         yield Page((headline(self.status), *what_is_wrong(self.status), BLANK, *whole, *_warnings(self.status)))
-
-
-def status_lines(status: Status) -> RenderableType:
-    """Return a status as one screen of text."""
-    return StatusView(status)
 
 
 def what_is_wrong(status: Status) -> tuple[Line, ...]:

@@ -7,13 +7,22 @@ from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.curves import between_neighbours, curve, drawable, ports
-from holdfast.views.layout import LABELS_WIDTH, LEGEND_HEIGHT, MARGIN, Box, Label, Layout, labels, lay_out
-from holdfast.views.palette import HUES, SIGNS, css
 from holdfast.views.picture import Link, entrances, links, offered, peer_reasons
+from holdfast.views.picture_curves import between_neighbours, curve, drawable, ports
+from holdfast.views.picture_layout import (
+    LABELS_WIDTH,
+    LEGEND_HEIGHT,
+    MARGIN,
+    Box,
+    Label,
+    PictureLayout,
+    labels,
+    lay_out,
+)
+from holdfast.views.picture_palette import HUES, SIGNS, css
+from holdfast.views.svg_elements import group, path, rect, short, tag, text, xml
 from holdfast.views.text import counted, listed, unique
 from holdfast.views.topology import promise_words, spread_words
-from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 
 _SILENT = (State.DOWN, State.UNKNOWN)
 _HEALTH_STATE: Mapping[str, State] = {
@@ -42,7 +51,9 @@ def topology_template(design: Design) -> str:
     return _document(design, layout, _body(design, layout, None, pending), top=layout.door.y - MARGIN)
 
 
-def _body(design: Design, layout: Layout, status: Status | None, readings: Mapping[Member, Reading]) -> Iterable[str]:
+def _body(
+    design: Design, layout: PictureLayout, status: Status | None, readings: Mapping[Member, Reading]
+) -> Iterable[str]:
     """Yield all that is below the heading."""
     holder = status.vip_holder if status else ""
     yield from (_zone(name, box) for name, box in layout.zones.items())
@@ -57,7 +68,7 @@ def _body(design: Design, layout: Layout, status: Status | None, readings: Mappi
     yield from _legend(layout, bool(readings))
 
 
-def _document(design: Design, layout: Layout, parts: Iterable[str], top: float = 0) -> str:
+def _document(design: Design, layout: PictureLayout, parts: Iterable[str], top: float = 0) -> str:
     width, height = f"{layout.width:g}", f"{layout.height - top:g}"
     title = xml(f"Topology of {design.spec.name}")
     hosts = counted(len(design.spec.hosts), "host")
@@ -75,7 +86,7 @@ def _document(design: Design, layout: Layout, parts: Iterable[str], top: float =
     return "\n".join(lines) + "\n"
 
 
-def _heading(design: Design, layout: Layout, status: Status | None) -> Iterable[str]:
+def _heading(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     count = counted(len(design.members), "member")
     yield text(MARGIN, 44, design.spec.name, "title")
     yield text(MARGIN, 66, f"{count} on {spread_words(design)} · design {design.name}", "sub")
@@ -85,7 +96,7 @@ def _heading(design: Design, layout: Layout, status: Status | None) -> Iterable[
         yield text(MARGIN, 106, short("; ".join(status.violations), 110), "alarm")
 
 
-def _health(layout: Layout, status: Status) -> str:
+def _health(layout: PictureLayout, status: Status) -> str:
     word = status.health.upper()
     pill = Box(layout.width - MARGIN - 40 - 9 * len(word), 24, 40 + 9 * len(word), 30)
     shape = rect(pill, f"pill {_HEALTH_STATE[status.health]}", 15)
@@ -107,7 +118,7 @@ def _label(label: Label) -> str:
     return "".join(lines) + path(f"M{x:g} {label.top:g}V{label.bottom:g}", "bracket")
 
 
-def _door(design: Design, layout: Layout, status: Status | None) -> Iterable[str]:
+def _door(design: Design, layout: PictureLayout, status: Status | None) -> Iterable[str]:
     doors = entrances(design)
     if not doors:
         return
@@ -162,7 +173,7 @@ def _badge(right: float, y: float, word: str, class_: str = "badge") -> str:
     return rect(box, class_, 8) + text(box.middle, y + 11.8, word, "badge-name", "middle")
 
 
-def _peers(design: Design, layout: Layout) -> Iterable[str]:
+def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
     for row in layout.rows:
         reasons = peer_reasons(design, row.component)
         hosts = [member.host for member in design.of(row.component)]
@@ -171,7 +182,7 @@ def _peers(design: Design, layout: Layout) -> Iterable[str]:
             yield path(between_neighbours(layout, row.component, hosts), "peer", title)
 
 
-def _ties(design: Design, layout: Layout, readings: Mapping[Member, Reading]) -> Iterable[str]:
+def _ties(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     found = drawable(layout, links(design))
     where = ports(layout, found)
     pairs: dict[tuple[Member, Member], list[Link]] = {}
@@ -190,11 +201,11 @@ def _silent(reading: Reading | None) -> bool:
     return reading is not None and reading.state in _SILENT
 
 
-def _hue(layout: Layout, component: str) -> str:
+def _hue(layout: PictureLayout, component: str) -> str:
     return f"h{layout.row_of(component) % HUES}"
 
 
-def _member(design: Design, layout: Layout, member: Member, reading: Reading | None) -> str:
+def _member(design: Design, layout: PictureLayout, member: Member, reading: Reading | None) -> str:
     box = layout.boxes[member]
     state = f" {reading.word}" if reading else ""
     stripe = Box(box.x + 5, box.y + 8, 4, box.height - 16)
@@ -251,7 +262,7 @@ def _chip(member: Member, box: Box, reading: Reading | None) -> str:
     )
 
 
-def _legend(layout: Layout, coloured: bool) -> Iterable[str]:
+def _legend(layout: PictureLayout, coloured: bool) -> Iterable[str]:
     y = layout.height - LEGEND_HEIGHT / 2 + 4
     x = float(MARGIN)
     for words, sample in (("uses", "tie h0 here"), ("on another host", "tie h0"), ("peers", "peer")):

@@ -2,7 +2,7 @@
 
 from html import escape
 
-from holdfast.views.layout import Box
+from holdfast.views.picture_layout import Box
 from holdfast.views.text import clean
 
 

@@ -1,4 +1,4 @@
-"""Looks: the symbol and colour of every state, the same on each page. A symbol alone is enough without colour."""
+"""The symbol and colour of every state, the same on each page. A symbol alone is enough without colour."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Findings, history and explanation as text, and the one place to take all text pages from."""
+"""Findings, history and explanation as text."""
 
 import json
 from collections.abc import Iterable
@@ -10,13 +10,9 @@ from rich.text import Text
 from holdfast.design.explain import Setting
 from holdfast.model.spec import Finding
 from holdfast.runner.runs import RunSummary
-from holdfast.views.changes import plan_lines, step_lines
-from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.status import status_lines
+from holdfast.views.page import BLANK, Line, Page, columns, say, titles
 from holdfast.views.symbols import REMARK, SEVERITIES
 from holdfast.views.text import clean, counted
-
-__all__ = ["explain_lines", "findings_lines", "history_lines", "plan_lines", "status_lines", "step_lines"]
 
 
 def findings_lines(findings: Iterable[Finding]) -> RenderableType:
@@ -40,11 +36,7 @@ def history_lines(past: Iterable[RunSummary]) -> RenderableType:
     runs = tuple(past)
     if not runs:
         return Page((say("nothing was done to this cluster yet"),))
-    return Page(columns([_titles("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
-
-
-def _titles(*words: str) -> tuple[Text, ...]:
-    return tuple(Text(word, "bold") for word in words)
+    return Page(columns([titles("run", "begun (UTC)", "who", "what", "design", "result"), *map(_run, runs)]))
 
 
 def _run(run: RunSummary) -> tuple[Text, ...]:
@@ -68,7 +60,7 @@ def _result(result: str) -> Text:
 def explain_lines(rows: Iterable[Setting]) -> RenderableType:
     """Return every setting in force, each meaning told once; what the user gave stands out from the defaults."""
     explained: set[str] = set()
-    lines = [_titles("key", "origin", "value")]
+    lines = [titles("key", "origin", "value")]
     for row in rows:
         lines.append(_setting(row, "" if row.doc in explained else row.doc))
         explained.add(row.doc)

@@ -1,4 +1,4 @@
-"""Words: counting, listing and cleaning text before a person sees it. Pure."""
+"""Counting, listing and cleaning text before a person sees it. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import TypeVar

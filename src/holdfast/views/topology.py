@@ -17,7 +17,7 @@ def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the picture as lines of text no wider than ``width`` as far as names allow."""
     order = rows(design)
     parts = [
-        [_title(design), _promise(design.spec.promises)],
+        [_title(design), f"promised: {promise_words(design.spec.promises)}"],
         _edge(design),
         side_by_side([_zone(design, zone, order) for zone in zones(design)], width),
         _section("Connections between machines", _flow_table(design)),
@@ -40,10 +40,6 @@ def spread_words(design: Design) -> str:
     hosts = counted(len(design.spec.hosts), "host")
     named = any(host.zone != host.name for host in design.spec.hosts)
     return f"{hosts} in {counted(len(zones(design)), 'zone')}" if named else hosts
-
-
-def _promise(promises: Promises) -> str:
-    return f"promised: {promise_words(promises)}"
 
 
 def promise_words(promises: Promises) -> str:

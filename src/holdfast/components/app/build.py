@@ -26,8 +26,8 @@ from holdfast.components.app.spec import (
 from holdfast.components.app.units import ended_program, folders_file, ports_file, run_file, unit_file
 from holdfast.components.app.workers import needs, restart_s, worker_parts
 from holdfast.model.component import Context, Declaration, Need, Offer
+from holdfast.model.egress import UntrustedUser
 from holdfast.model.folders import owner, shared
-from holdfast.model.outgoing import UntrustedUser
 from holdfast.model.parts import (
     Archive,
     Directory,

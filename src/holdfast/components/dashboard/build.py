@@ -21,7 +21,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
-from holdfast.model.terms import AlertsTerms, FiguresTerms, LogStoreTerms, PageTerms, Terms
+from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 
 NAME = "dashboard"
 # For those who come over SSH.
@@ -57,7 +57,7 @@ def web_console(context: Context) -> WebConsole:
 def declare(_spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Ask those who know; nobody has to be there first."""
     needs = (
-        Need("figures", first=False),
+        Need("metrics-store", first=False),
         Need("alerts", first=False),
         Need("log-store", first=False, optional=True),
         Need("metrics", first=False, flow=False),
@@ -121,7 +121,7 @@ def _settings(context: Context, page: Page) -> str:
     settings = {
         "cluster": context.spec.name,
         "hosts": {host.name: host.zone for host in context.spec.hosts},
-        "figures": servers(FiguresTerms),
+        "figures": servers(MetricsStoreTerms),
         "alerts": servers(AlertsTerms),
         "receiver": context.bound(AlertsTerms)[0].offer.terms.receiver,
         "logs": {"servers": servers(LogStoreTerms), "user": stores[0].offer.terms.user} if stores else {},

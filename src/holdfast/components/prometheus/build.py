@@ -13,7 +13,7 @@ from holdfast.model.monitoring import MetricsTerms, page_url
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
-from holdfast.model.terms import AlertsTerms, FiguresTerms
+from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
 EXPORTER_PORT, SERVER_PORT, ALERTS_PORT, MESH_PORT = 9100, 9090, 9093, 9094
 EXPORTER, SERVER, ALERTS = (
@@ -41,7 +41,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
             Offer(MetricsTerms(OF_MONITORING, job="prometheus"), SERVER_PORT),
             Offer(MetricsTerms(job="alertmanager"), ALERTS_PORT),
             Offer(AlertsTerms(receiver=routes.PEOPLE), ALERTS_PORT),
-            Offer(FiguresTerms(), SERVER_PORT),
+            Offer(MetricsStoreTerms(), SERVER_PORT),
         ),
         needs=(Need("metrics", first=False), Need("alerts", first=False)),
         peers=(Peer(MESH_PORT, "who tells people of an alert"),),

@@ -45,7 +45,7 @@ class Receiver(BaseModel):
 class MetricsOptions(MonitoringOptions):
     """Options of the layer."""
 
-    keep: Days = Field(default="30d", description="How long metrics are kept.")
+    keep: Days = Field(default="30d", description="Retention: how long metrics are kept.")
     alerts: tuple[Receiver, ...] = Field(default=(), description="Who is told when something is wrong.")
     heartbeat: str = Field(
         default="",

@@ -18,7 +18,7 @@ Room = Annotated[str, PlainValidator(size("10gb", ("gb", "tb"))), size_form("gb"
 class LogsOptions(Options):
     """Options of the layer."""
 
-    keep: Days = Field(default="30d", description="How long lines are kept.")
+    keep: Days = Field(default="30d", description="Retention: how long lines are kept.")
     archive: Days = Field(
         default="90d",
         description="With a layer backup: how long each hour is also kept as a compressed file, for the backups.",

@@ -11,7 +11,7 @@ from holdfast.design.errors import Located, SpecError
 from holdfast.design.parse import located
 from holdfast.design.planning.answers import Money
 from holdfast.design.planning.units import number
-from holdfast.design.validate import settle
+from holdfast.design.validate import validate
 from holdfast.model.fields import WordError
 from holdfast.model.spec import Problem
 
@@ -108,7 +108,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     if malformed or root is None or not isinstance(root.value, dict):
         raise SpecError(malformed or [Located(file, 1, 1, "this holds no prices", "remove it to get the usual ones")])
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields, *Rates.model_fields))
-    found, faults = settle(Prices, yamltext.plain(root), (), lambda _: known, {})
+    found, faults = validate(Prices, yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults))]
     wrong = wrong or [*_ambiguous(root, file)]
     if found is None or wrong:

@@ -7,7 +7,7 @@ written and for what was read at the primary endpoint. docs/explanation/checker.
 from collections import Counter
 from collections.abc import Iterable
 
-from holdfast.drills.check.ledger_index import LedgerIndex, places, union, view_of
+from holdfast.drills.check.ledger_index import LedgerIndex, index_of, places, union
 from holdfast.drills.check.messages import at, few, judged, unknown
 from holdfast.drills.check.ordering import dual_primary, fork, future, session, stale
 from holdfast.drills.check.values import LedgerHistory
@@ -23,73 +23,73 @@ def check_ledger(history: LedgerHistory) -> tuple[CheckResult, ...]:
     Raises ValueError for what cannot be a history: a key that two operations wrote, an operation that ended before
     it began, an endpoint that is neither primary nor replica.
     """
-    view = view_of(history)
+    indexed = index_of(history)
     return (
-        _lost(view),
-        _phantom(view),
-        _resurrected(view),
-        _duplicated(view),
-        _vanished(view),
-        stale(view),
-        fork(view),
-        future(view),
-        dual_primary(view),
-        session(view),
+        _lost(indexed),
+        _phantom(indexed),
+        _resurrected(indexed),
+        _duplicated(indexed),
+        _vanished(indexed),
+        stale(indexed),
+        fork(indexed),
+        future(indexed),
+        dual_primary(indexed),
+        session(indexed),
         _members_differ(history),
     )
 
 
-def _lost(view: LedgerIndex) -> CheckResult:
+def _lost(indexed: LedgerIndex) -> CheckResult:
     """A member that lacks the key is enough: which one leads tomorrow is not known today."""
-    total = view.acked.bit_count()
-    if not view.finals:
+    total = indexed.acked.bit_count()
+    if not indexed.finals:
         return unknown("lost", NO_FINAL)
     if not total:
         return unknown("lost", "No write was acknowledged.")
     return judged(
         "lost",
-        [_missing(view, place) for place in places(view.acked & ~view.kept_everywhere)],
+        [_missing(indexed, place) for place in places(indexed.acked & ~indexed.kept_everywhere)],
         f"All {total} acknowledged writes are there in the end.",
         f"{{count}} of {total} acknowledged writes are gone in the end.",
     )
 
 
-def _missing(view: LedgerIndex, place: int) -> str:
-    write = view.writes[place]
-    lacking = [member for member, keys in view.finals.items() if not keys.bits >> place & 1]
+def _missing(indexed: LedgerIndex, place: int) -> str:
+    write = indexed.writes[place]
+    lacking = [member for member, keys in indexed.finals.items() if not keys.bits >> place & 1]
     return f"{write.key}, acknowledged at {at(write.ended_s)}, is not on {few(lacking)}"
 
 
-def _phantom(view: LedgerIndex) -> CheckResult:
-    if not view.answers:
+def _phantom(indexed: LedgerIndex) -> CheckResult:
+    if not indexed.answers:
         return unknown("phantom", NO_READ)
     return judged(
         "phantom",
-        _each_once(each.unexpected for each in view.answers),
-        f"Nothing was read that nobody wrote ({len(view.answers)} reads).",
+        _each_once(each.unexpected for each in indexed.answers),
+        f"Nothing was read that nobody wrote ({len(indexed.answers)} reads).",
         "{count} keys were read that nobody wrote.",
     )
 
 
-def _resurrected(view: LedgerIndex) -> CheckResult:
-    if not view.answers:
+def _resurrected(indexed: LedgerIndex) -> CheckResult:
+    if not indexed.answers:
         return unknown("resurrected", NO_READ)
-    total = view.refused.bit_count()
+    total = indexed.refused.bit_count()
     return judged(
         "resurrected",
-        view.names(view.refused & union(each.bits for each in view.answers)),
+        indexed.names(indexed.refused & union(each.bits for each in indexed.answers)),
         f"None of {total} refused writes had an effect.",
         f"{{count}} of {total} writes that were certainly refused were read nevertheless.",
     )
 
 
-def _duplicated(view: LedgerIndex) -> CheckResult:
-    if not view.answers:
+def _duplicated(indexed: LedgerIndex) -> CheckResult:
+    if not indexed.answers:
         return unknown("duplicated", NO_READ)
     return judged(
         "duplicated",
-        _each_once(each.doubled for each in view.answers),
-        f"Each key was there once in each of {len(view.answers)} reads.",
+        _each_once(each.doubled for each in indexed.answers),
+        f"Each key was there once in each of {len(indexed.answers)} reads.",
         "{count} keys were there more than once.",
     )
 
@@ -98,15 +98,15 @@ def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:
     return sorted({key for keys in groups for key in keys})
 
 
-def _vanished(view: LedgerIndex) -> CheckResult:
-    seen = union(each.bits for each in view.reads)
-    if not view.finals:
+def _vanished(indexed: LedgerIndex) -> CheckResult:
+    seen = union(each.bits for each in indexed.reads)
+    if not indexed.finals:
         return unknown("vanished", NO_FINAL)
     if not seen:
         return unknown("vanished", "No read saw any key before the end.")
     return judged(
         "vanished",
-        view.names(seen & ~view.kept_everywhere),
+        indexed.names(seen & ~indexed.kept_everywhere),
         f"All {seen.bit_count()} keys that a client ever saw are there in the end.",
         f"{{count}} of {seen.bit_count()} keys that a client saw are gone in the end.",
     )

@@ -77,7 +77,7 @@ class LedgerIndex:
         return tuple(self.writes[place].key for place in places(bits))
 
 
-def view_of(history: LedgerHistory) -> LedgerIndex:
+def index_of(history: LedgerHistory) -> LedgerIndex:
     """Make a history ready. Raises ValueError when it cannot be one: a key that two operations wrote, an operation
     that ended before it began, an endpoint nobody knows.
     """

@@ -7,7 +7,7 @@ from functools import partial
 from holdfast.drills.check.values import BankHistory, BankRead
 from holdfast.drills.clients.base import Clock, LoadPace, UndoneError
 from holdfast.drills.clients.sql import (
-    FINAL_LIMIT_S,
+    FINAL_READ_TIMEOUT_S,
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
@@ -104,7 +104,7 @@ class Bank(SqlLoad):
 
     async def read_back(self) -> None:
         """Read all balances at the leader. Raises LoadError."""
-        self._final, _ = await at_leader(self._connector, self._balances, FINAL_LIMIT_S)
+        self._final, _ = await at_leader(self._connector, self._balances, FINAL_READ_TIMEOUT_S)
 
 
 def transfer(source: int, target: int, amount: int) -> tuple[tuple[int, int], ...]:

@@ -17,8 +17,8 @@ Clock = Callable[[], float]
 Act = Callable[[int, float], Awaitable[None]]
 # The name of all that loads make in the cluster: a schema, a prefix of keys.
 MARK = "holdfast_drill"
-# After the last moment of patience: lines that were broken end within a round trip.
-LAST_WORDS_S = 5.0
+# After the last client has given up: lines that were broken end within a round trip.
+STOP_GRACE_S = 5.0
 
 
 class LoadError(Exception):
@@ -27,7 +27,7 @@ class LoadError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class CustomerPace:
-    """How many customers come to the edge in a second, and how patient they are.
+    """How many customers come to the edge in a second, and how long they wait.
 
     ``write_timeout_s`` is above the eight seconds for which the shop itself tries to place an order. A customer
     repeats an order that is in doubt, under its key, until ``give_up_s`` after its first request: first after
@@ -45,7 +45,7 @@ class CustomerPace:
 
 @dataclass(frozen=True, slots=True)
 class LoadPace:
-    """How many requests begin in a second, and how patient clients are. Zero leaves a kind of request out.
+    """How many requests begin in a second, and how long clients wait. Zero leaves a kind of request out.
 
     ``sessions_each``: ledger sessions opened on every host before anything else (the other loads on SQL have one);
     ``sessions_max``: how many a load may have on a host when earlier ones are still busy. ``give_up_s``: how long
@@ -108,7 +108,7 @@ class Issuer:
             await asyncio.wait(self._running, timeout=grace_s)
         if self._running:
             hang_up()
-            await asyncio.wait(self._running, timeout=LAST_WORDS_S)
+            await asyncio.wait(self._running, timeout=STOP_GRACE_S)
         await self.close()
         if self._broken:
             raise self._broken

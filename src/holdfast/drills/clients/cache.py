@@ -16,7 +16,7 @@ WRITE = "cache write"
 # Longer than any drill; what a drill that broke off has left is gone after that.
 EXPIRE_S = 3600
 READ_TIMEOUT_S = 10.0
-READ_LIMIT_S = 30.0
+FINAL_READ_TIMEOUT_S = 30.0
 
 
 class CacheConnector(Connector):
@@ -75,13 +75,13 @@ class CacheLoad(SessionLoad[CacheSession]):
     async def read_back(self) -> None:
         """Read which keys are there; the reason is in ``missing`` when nobody can."""
         try:
-            self._final = await self._anywhere(partial(_keys, prefix=self._prefix), READ_LIMIT_S)
+            self._final = await self._anywhere(partial(_keys, prefix=self._prefix), FINAL_READ_TIMEOUT_S)
         except LoadError as error:
             self.missing = {"cache": str(error)}
 
     async def clear(self) -> None:
         """Remove the keys of this and of earlier drills. Raises LoadError."""
-        await self._anywhere(partial(_remove, prefix=f"{MARK}:"), READ_LIMIT_S)
+        await self._anywhere(partial(_remove, prefix=f"{MARK}:"), FINAL_READ_TIMEOUT_S)
 
     async def _anywhere(self, work: Callable[[CacheSession], Awaitable[T]], limit_s: float) -> T:
         return await from_any_host(

@@ -15,7 +15,7 @@ from holdfast.wire.http import Door
 
 READ, STATIC, WRITE = "read page", "read static", "write order"
 # Where all orders are read back: one door, whoever answers behind it.
-FRONT = "edge"
+EDGE = "edge"
 AUDITOR = "auditor"
 PAGES, STATIC_PAGE = ("/api/products", "/"), "/static/shop.css"
 TIMEOUT_S = 5.0
@@ -24,7 +24,7 @@ TIMEOUT_S = 5.0
 REPEATS_AT_ONCE = 4
 
 
-class Front(Load):
+class CustomerLoad(Load):
     """The shop's customers, or mere readers of the first page (``page``) of any other application; see `Load`.
 
     They write down what they see at their own pace, whatever the shop does. While they shop an auditor reads all
@@ -72,7 +72,7 @@ class Front(Load):
         self.note(replace(done, host=made.host, reason=made.reason))
 
     async def _order(self, _number: int, intended_s: float) -> None:
-        """Order, and repeat an order that is in doubt under its key for as long as a customer has patience."""
+        """Order, and repeat an order that is in doubt under its key until the customer gives up."""
         key, pace, started_s = f"{self._mark}{uuid4().hex}", self._pace.front, self._clock()
         made = first = await shop.order(self._door, key, pace.write_timeout_s)
         tries, in_doubt = 1, made.outcome is Outcome.INDETERMINATE
@@ -108,7 +108,7 @@ class Front(Load):
         """What the customers saw of their orders; None when this is no shop."""
         if not self.is_shop:
             return None
-        final = {} if self.orders is None else {FRONT: self._own(self.orders)}
+        final = {} if self.orders is None else {EDGE: self._own(self.orders)}
         return LedgerHistory(self.histories.get(WRITE, ()), tuple(self._reads), final)
 
     async def stop(self) -> None:
@@ -123,4 +123,4 @@ class Front(Load):
             try:
                 self.orders = await shop.all_orders(self._door, begin=self._begin)
             except LoadError as error:
-                self.missing = {FRONT: str(error)}
+                self.missing = {EDGE: str(error)}

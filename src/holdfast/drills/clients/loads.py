@@ -12,7 +12,7 @@ from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
 from holdfast.drills.clients.base import Clock, Load, LoadError, LoadPace
 from holdfast.drills.clients.cache import CacheConnector, CacheLoad
-from holdfast.drills.clients.customers import Front
+from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoints, sql_endpoints
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
@@ -63,7 +63,7 @@ class Loads:
         to_cache = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
         self._doors = [door for each in applications for door in (each.door, *each.others)]
         self.fronts = {
-            each.name if len(applications) > 1 else "": Front(
+            each.name if len(applications) > 1 else "": CustomerLoad(
                 Doors((each.door, *each.others)), pace, run, clock, each.page
             )
             for each in applications

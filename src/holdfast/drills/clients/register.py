@@ -8,7 +8,7 @@ from holdfast.drills.check.values import RegisterHistory, RegisterRead, Register
 from holdfast.drills.clients.base import Clock, LoadPace
 from holdfast.drills.clients.sessions import Result, Slot
 from holdfast.drills.clients.sql import (
-    FINAL_LIMIT_S,
+    FINAL_READ_TIMEOUT_S,
     READ_TIMEOUT_S,
     SqlConnector,
     SqlLoad,
@@ -100,7 +100,7 @@ class Registers(SqlLoad):
 
     async def read_back(self) -> None:
         """Read all registers at the leader. Raises LoadError."""
-        self._final = await at_leader(self._connector, _all, FINAL_LIMIT_S)
+        self._final = await at_leader(self._connector, _all, FINAL_READ_TIMEOUT_S)
 
 
 def settled(done: Result[int]) -> Result[int]:

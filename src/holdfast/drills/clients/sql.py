@@ -27,10 +27,10 @@ from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import Rows, SqlAddress, SqlSession
 
 T = TypeVar("T")
-SETUP_LIMIT_S = 30.0
+SETUP_TIMEOUT_S = 30.0
 READ_TIMEOUT_S = 10.0
 # A member that is not the leader must first have replayed what the leader had written when the writers had gone.
-FINAL_LIMIT_S = 60.0
+FINAL_READ_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +81,12 @@ async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaita
 async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
     """Make the tables of the loads anew; what an earlier drill left goes. Raises LoadError."""
     words = (*connector.dialect.drop, *connector.dialect.create, *statements)
-    await at_leader(connector, partial(_run_all, statements=words), SETUP_LIMIT_S)
+    await at_leader(connector, partial(_run_all, statements=words), SETUP_TIMEOUT_S)
 
 
 async def tear_down(connector: SqlConnector) -> None:
     """Drop the tables of the loads. Raises LoadError."""
-    await at_leader(connector, partial(_run_all, statements=connector.dialect.drop), SETUP_LIMIT_S)
+    await at_leader(connector, partial(_run_all, statements=connector.dialect.drop), SETUP_TIMEOUT_S)
 
 
 async def _run_all(session: SqlSession, statements: tuple[LiteralString, ...]) -> None:
@@ -99,7 +99,7 @@ async def _position(session: SqlSession, statement: LiteralString) -> str:
 
 
 async def from_every_member(
-    connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], limit_s: float = FINAL_LIMIT_S
+    connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], limit_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
     """Read from every member directly, once each has replayed all that the leader has now.
 

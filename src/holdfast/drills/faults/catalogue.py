@@ -12,7 +12,7 @@ from holdfast.drills.record import Unsupported
 from holdfast.drills.scenario import PlannedFault, Scenario
 from holdfast.model.fault import Fault
 
-NEEDS_BACKUPS = "the file has no layer backup with places on hosts"
+NEEDS_BACKUPS = "the file has no backup layer with repositories on hosts"
 NEEDS_RESTORE = "a drill counts what a restore gives up as lost: try holdfast restore on a lab"
 NEEDS_LOGS = "no drill plays it; with a layer logs, holdfast lab power off on the hosts of both servers does"
 _NO_IO_ERRORS = (

@@ -272,7 +272,7 @@ SCENARIOS = (
     ),
     Scenario(
         "crash-during-switchover",
-        "kill the leader's database while the lead is being handed over",
+        "kill the leader's database during a switchover",
         (PlannedFault("#A1", "leader"),),
         codes=("I5",),
         during=SWITCHOVER,
@@ -285,7 +285,7 @@ SCENARIOS = (
     ),
     Scenario(
         "leader-crash-during-apply",
-        "kill the leader's database while apply mends a changed file of the application on every host",
+        "kill the leader's database while apply repairs a changed file of the application on every host",
         (PlannedFault("#A1", "leader", _UNDER_WAY_S),),
         during=APPLY,
     ),

@@ -22,7 +22,7 @@ class Alarm:
 
     @property
     def key(self) -> tuple[str, str]:
-        """What stays the same while its figures change."""
+        """What stays the same while its numbers change."""
         return self.host, _NUMBER.sub("#", self.text)
 
 

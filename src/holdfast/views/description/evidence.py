@@ -77,12 +77,12 @@ def _ranked(records: Iterable[Record]) -> list[Record]:
     return sorted(records, key=lambda each: (each.run.lab is False, each.run.begun))
 
 
-def _with(subject: Subject, figure: str) -> list[Record]:
-    return _ranked(each for each in subject.records if figure in each.figures)
+def _with(subject: Subject, key: str) -> list[Record]:
+    return _ranked(each for each in subject.records if key in each.results)
 
 
 def _played(subject: Subject) -> dict[str, tuple[Any, Record]]:
-    return {drill["name"]: (drill, each) for each in _with(subject, "drills") for drill in each.figures["drills"]}
+    return {drill["name"]: (drill, each) for each in _with(subject, "drills") for drill in each.results["drills"]}
 
 
 def _drills(subject: Subject) -> Iterator[Check]:
@@ -125,9 +125,9 @@ def _load(subject: Subject) -> Iterator[Check]:
     promise = f"{rounded(needed)} requests a second" if needed else "No goal given"
     for test, option in (("load", ""), ("load with a server down", " --failures")):
         latest = {
-            record.figures["application"]: (min(found, key=lambda each: each["per_s"]), record)
+            record.results["application"]: (min(found, key=lambda each: each["per_s"]), record)
             for record in _with(subject, "capacity")
-            if (found := [each for each in record.figures["capacity"] if bool(each["without"]) == bool(option)])
+            if (found := [each for each in record.results["capacity"] if bool(each["without"]) == bool(option)])
         }
         for name, (least, record) in latest.items():
             measured = f"{least['per_s']:,.0f} requests a second to {name}; the limit: {least['limit']['what']}"
@@ -138,8 +138,8 @@ def _load(subject: Subject) -> Iterator[Check]:
 
 
 def _unmeasured(subject: Subject, test: str, promise: str, command: str) -> Check:
-    """Return a test without figures: it was never begun, or it broke off."""
-    if begun := _ranked(each for each in subject.records if each.run.command == command and not each.figures):
+    """Return a test without results: it was never begun, or it broke off."""
+    if begun := _ranked(each for each in subject.records if each.run.command == command and not each.results):
         return Check(test, promise, f"No result: see holdfast history {begun[-1].run.id}", Verdict.UNKNOWN, begun[-1])
     return Check(test, promise, f"{NEVER}: holdfast {command}")
 
@@ -151,7 +151,9 @@ def _restores(subject: Subject) -> Iterator[Check]:
     ended = (each for each in subject.records if each.run.result.startswith(("done", "failed")))
     found = _ranked(each for each in ended if each.run.command.startswith(("restore", "backup prove")))
     if not found:
-        how = "backup prove. The weekly trials show in holdfast backup list" if subject.databases else "restore"
+        how = (
+            "backup prove. The weekly restore tests show in holdfast backup list" if subject.databases else "restore"
+        )
         yield Check("restore", promise, f"{NEVER} by hand: holdfast {how}")
     elif (run := found[-1].run).result == "done":
         took = amount((datetime.fromisoformat(run.ended) - datetime.fromisoformat(run.begun)).total_seconds())
@@ -172,7 +174,7 @@ def _audit(subject: Subject) -> Check:
     test, promise = "security audit", "No finding above low"
     if not (found := _with(subject, "findings")):
         return _unmeasured(subject, test, promise, "audit")
-    findings, unknown = found[-1].figures["findings"], found[-1].figures["unknown"]
+    findings, unknown = found[-1].results["findings"], found[-1].results["unknown"]
     serious = sum(Severity[each["severity"].upper()] > Severity.LOW for each in findings)
     measured = (
         f"{counted(len(findings), 'finding')}, {serious} above low; {counted(len(unknown), 'check')} incomplete"

@@ -5,10 +5,10 @@ from typing import NamedTuple
 
 from holdfast.model.probes import State
 from holdfast.views.description.subject import Subject
-from holdfast.views.layout import Box
-from holdfast.views.palette import LIGHT
+from holdfast.views.picture_layout import Box
+from holdfast.views.picture_palette import LIGHT
+from holdfast.views.svg_elements import path, rect, short, tag, text, tip
 from holdfast.views.text import counted
-from holdfast.views.xmltext import path, rect, short, tag, text, tip
 
 WIDTH, HEIGHT = 860, 250
 CARD_WIDTH, CARD_HEIGHT, STEP, MARGIN = 140, 72, 175, 10

@@ -177,7 +177,7 @@ def backups(subject: Subject) -> Iterator[str]:
     if subject.databases:
         lines.append(
             f"The database is backed up daily at {subject.backup.schedule} UTC, and its changes twice a minute. It "
-            f"can be restored to any moment of the last {subject.backup.keep[:-1]} days. A trial restore runs weekly."
+            f"can be restored to any time in the last {subject.backup.keep[:-1]} days. A restore test runs weekly."
         )
     if subject.spec.sites:
         lines.append(

@@ -19,10 +19,10 @@ from holdfast.views.text import unique
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A run, and the figures that it has kept."""
+    """A run, and the results that it has kept."""
 
     run: RunSummary
-    figures: Mapping[str, Any]
+    results: Mapping[str, Any]
 
     @property
     def day(self) -> str:

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord
-from holdfast.views.layout import Box
+from holdfast.views.picture_layout import Box
 from holdfast.views.report.outcomes import at
-from holdfast.views.xmltext import group, rect, tag, text
+from holdfast.views.svg_elements import group, rect, tag, text
 
 WIDTH = 1000.0
 LEFT, RIGHT = 118.0, 984.0

@@ -7,9 +7,9 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from holdfast.drills.record import Verdict
-from holdfast.views.palette import SIGNS
+from holdfast.views.picture_palette import SIGNS
 from holdfast.views.report.style import STATES, css
-from holdfast.views.xmltext import tag, xml
+from holdfast.views.svg_elements import tag, xml
 
 # Raw HTML stays text: the Markdown holds what servers and users wrote.
 _PARSER = MarkdownIt("commonmark", {"html": False}).enable("table")

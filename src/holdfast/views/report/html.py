@@ -8,7 +8,7 @@ from holdfast.views.report import latency, timeline
 from holdfast.views.report.document import banner, document, rendered, sign
 from holdfast.views.report.markdown import closing, drill_details, drill_summary, events, overview, table, title
 from holdfast.views.report.outcomes import at, duration, headline, number, worst
-from holdfast.views.xmltext import xml
+from holdfast.views.svg_elements import xml
 
 # What all plots of a page may draw together: a page of a megabyte still opens on a phone.
 _POINTS_OF_PAGE = 40_000

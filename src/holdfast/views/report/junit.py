@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from holdfast.drills.record import DrillRecord, Proof, Unsupported, Verdict
 from holdfast.views.report.outcomes import claim, duration, healed, loss, tally, whom
-from holdfast.views.xmltext import tag, xml
+from holdfast.views.svg_elements import tag, xml
 
 
 def junit(proof: Proof) -> str:

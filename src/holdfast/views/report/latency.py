@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from holdfast.drills.record import DrillRecord, LatencyPoint
 from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
 from holdfast.views.report.outcomes import number
-from holdfast.views.xmltext import tag, text, xml
+from holdfast.views.svg_elements import tag, text, xml
 
 TOP, BOTTOM = 10.0, 250.0
 MOST_POINTS = 3000

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from holdfast.drills.record import Verdict
 from holdfast.model.probes import State
-from holdfast.views.palette import DARK, LIGHT, Shade
+from holdfast.views.picture_palette import DARK, LIGHT, Shade
 
 STATES: Mapping[Verdict, State] = {
     Verdict.KEPT: State.OK,

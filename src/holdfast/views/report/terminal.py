@@ -23,9 +23,9 @@ from holdfast.views.report.outcomes import (
     whom,
     worst,
 )
+from holdfast.views.svg_elements import short
 from holdfast.views.symbols import Look
 from holdfast.views.text import clean, counted
-from holdfast.views.xmltext import short
 
 VERDICTS: Mapping[Verdict, Look] = {
     Verdict.KEPT: Look("●", "bold green"),

@@ -7,11 +7,11 @@ from statistics import median
 
 from holdfast.drills.record import DrillRecord, InjectedFault, Moment, PathNumbers
 from holdfast.drills.statistics import Gap
-from holdfast.views.layout import Box
+from holdfast.views.picture_layout import Box
 from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
 from holdfast.views.report.outcomes import at, duration, happened, moments
+from holdfast.views.svg_elements import group, path, rect, short, tag, text, xml
 from holdfast.views.text import listed
-from holdfast.views.xmltext import group, path, rect, short, tag, text, xml
 
 _LANE, _ROW = 30.0, 19.0
 _LETTER = 5.9  # the mean width of a letter of a note, in px
