@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.lab import computer, freezer
-from holdfast.lab.computer import PRIVATE_MOUNTS
+from holdfast.lab import freezer
+from holdfast.lab.computer import MOUNT_CGROUPS, PRIVATE_MOUNTS
 from lab.cluster import LabCluster, Status, describe, lab_cluster, spec_of
 from lab.measurements import Measured
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 SLOW = "c"
 # Arguments: the machine's control group, and for how many seconds it stands still after each 10 ms. Not by a quota:
 # the lab's hierarchy may have no cpu controller.
-STUTTER = f"""{computer.MOUNT_CGROUPS}
+STUTTER = f"""{MOUNT_CGROUPS}
 cd "/sys/fs/cgroup/$1"
 ssh=$(find . -name ssh.service)
 # A login is spared: its seccomp filter kills it for the system call that is restarted after a freeze.
