@@ -85,8 +85,11 @@ def test_a_report_is_passed_on_until_it_expires_or_is_withdrawn(tmp_path: Path) 
     assert not path.exists()
 
 
-def test_programs_refuse_a_view_that_is_missing_damaged_or_old() -> None:
-    path, view = Path(sites.VIEW), SiteView(time.time(), NORTH, True, {"a": Message(NORTH, True, {"db": REPORT})})
+def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -> None:
+    path, view = (
+        tmp_path / "view.json",
+        SiteView(time.time(), NORTH, True, {"a": Message(NORTH, True, {"db": REPORT})}),
+    )
     for text in (None, "{", records.text(SiteView(time.time() - FRESH_S - 1, NORTH, True, {}))):
         if text:
             path.write_text(text)

@@ -48,7 +48,6 @@ DECIDING = {
     f"src/holdfast/components/{component}/service/{name}.py"
     for component, names in {
         "watcher": ("protocol", "values", "dcs_json"),
-        "nginx": ("weighting", "liveness", "views"),
         "galera": ("decision", "metrics", "roles"),
     }.items()
     for name in names

@@ -73,7 +73,7 @@ def attempt(settings: Settings, term: str, dry: bool) -> str:
         "HOLDFAST_KEY_FILE": settings.key,
     }
     # A group of its own: the timeout also ends its children, which might otherwise move the address much later.
-    done = commands.run(argv, TIMEOUT_S, feed=stdin, env=environment, process_group=0)
+    done = commands.run(argv, TIMEOUT_S, feed=stdin, env=environment, process_group=0).as_text()
     if done.ok:
         return ""
     return last_words(done.stderr or done.stdout, Path(settings.key).read_text()) or f"exit code {done.exit_code}"

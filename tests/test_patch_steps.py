@@ -1,0 +1,102 @@
+"""One host carries out an order, with the facts that a design gives it, and commands that only note their words."""
+
+import socket
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from threading import Thread
+from typing import Any
+
+import pytest
+
+from holdfast.components.patcher.service import apt, patch_steps, queries, restarts, state
+from holdfast.components.patcher.service.state import Facts, GivenOrder, Outcome
+from holdfast.host import commands, files, peers, records
+from holdfast.host.errors import Failed
+from holdfast.model.member import Member
+from holdfast.model.parts import File
+from holdfast.model.probes import Reading, State
+from holdfast.model.updates import Order, Phase
+from test_patch import design
+from test_peers import certified
+
+
+def designed() -> Facts:
+    parts = design("database: {hosts: [a, b, c]}").parts[Member("patcher", "a")]
+    (file,) = (each for each in parts if isinstance(each, File) and each.path.endswith("/facts.json"))
+    return records.parse(Facts, file.content)
+
+
+class Host:
+    """Host a, which leads the database and is the only one asked. ``failing``: a word of the command that fails."""
+
+    def __init__(self, folder: Path) -> None:
+        (folder / "probes").write_text("[]")
+        self.facts = replace(designed(), addresses={"a": "127.0.0.1"}, dcs={}, probes=str(folder / "probes"))
+        self.database = next(each for each in self.facts.members if each.name == "postgres")
+        self.ran, self.failing, self.role = list[str](), "nothing fails", self.database.roles[0]
+
+    def run(self, argv: Sequence[str], _timeout_s: float, **_: Any) -> commands.Result:
+        self.ran.append(line := " ".join(argv))
+        if self.failing in line:
+            return commands.Result(argv[0], 1, stderr="no luck")
+        self.role = "" if "switchover" in line else self.role
+        answers = {"is-active": "active\n" * len(argv[3:]), "--simulate --": "Inst tzdata (2 Debian [all])\n"}
+        return commands.Result(argv[0], 0, "".join(text for word, text in answers.items() if word in line))
+
+    def patch(self) -> Outcome | None:
+        patch_steps.work(self.facts, GivenOrder(Order("today", ("tzdata=2",)), 0.0))
+        return state.load(Outcome, "result")
+
+
+@pytest.fixture
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    made = Host(tmp_path)
+    for module, name, value in (
+        *((module, "CLAIM", tmp_path / "claim") for module in (patch_steps, queries)),
+        (state, "STATE", tmp_path),
+        (state, "LOG", tmp_path / "log"),
+        (files, "SYSTEM", ()),
+        (commands, "run", made.run),
+        (queries, "readings", lambda _: {"postgres": Reading(State.OK, made.role)}),
+        (apt, "_watch", lambda argv, _: made.run(("INSTALL", *argv), 0).checked()),
+        (restarts, "reboot_reason", str),
+        (restarts, "restart_outdated", str),
+        (patch_steps, "_sshd", lambda _: []),
+        (patch_steps, "STEADY_S", 0.0),
+    ):
+        monkeypatch.setattr(module, name, value)
+    return made
+
+
+def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> None:
+    assert host.patch() == Outcome("", patch_steps.UNTOUCHED, False)
+    words = ("--download-only", "switchover", "INSTALL", "systemctl stop", "systemctl start")
+    order = [next(number for number, line in enumerate(host.ran) if word in line) for word in words]
+    assert order == sorted(order)
+    assert state.last_turn().phase is Phase.DONE
+
+
+@pytest.mark.parametrize(
+    ("failing", "phase"), [("--download-only", Phase.DONE), ("switchover", Phase.FAILED), ("INSTALL", Phase.FAILED)]
+)
+def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, failing: str, phase: Phase) -> None:
+    host.failing = failing
+    outcome = host.patch()
+    assert outcome
+    assert "no luck" in outcome.failure
+    assert not any("systemctl stop" in line for line in host.ran)
+    assert queries.ask(queries.Progress, host.facts, "a", "progress").failed == (phase is Phase.FAILED)
+
+
+def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queries, "TLS", certified(tmp_path))
+    server = peers.Server(tmp_path, lambda link: queries._reply(host.facts, link), 30)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = Thread(target=lambda: [server.answer(listener.accept()[0]) for _ in range(2)], daemon=True)
+        thread.start()
+        other = replace(host.facts, host="b", port=listener.getsockname()[1])
+        assert queries.health(other).members == queries.health(host.facts).members != []
+        with pytest.raises(Failed, match="a: it does not know this question"):
+            queries.ask(queries.Progress, other, "a", "lock")
+        thread.join()
