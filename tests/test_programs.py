@@ -68,7 +68,7 @@ def test_every_program_finds_what_it_imports(tmp_path: Path) -> None:
     assert {
         "postgres_tool/restore.py",
         "cache_tool/server.py",
-        "holdfast_watch/store.py",
+        "holdfast_watch/dcs.py",
         "etcd-start",
     } <= found.keys()
     for path, text in found.items():
