@@ -82,7 +82,7 @@ def test_the_database_hands_its_log_over_only_where_somebody_keeps_it() -> None:
 
 def test_nobody_else_gets_the_log_that_the_backups_need() -> None:
     own = "database: {parameters: {archive_mode: on, archive_command: cp %p /srv}}"
-    with pytest.raises(SpecError, match="archive_command is set by Holdfast: the backups need the log"):
+    with pytest.raises(SpecError, match="archive_command is set by Holdfast: the backups need WAL"):
         design(TEXT.replace("database: {}", own))
     assert design(TEXT.replace("database: {}", own).replace("  backup: {}\n", ""))
 

@@ -30,7 +30,7 @@ class North:
         self.member = site.Member(own, "database", "north", ["a"], {"z": "10.6.0.1"}, [], "", "")
         self.dcs = Keys({})
         self.deeds: list[str] = []
-        monkeypatch.setattr(site, "dcs_of", lambda _: self.dcs)
+        monkeypatch.setattr(site, "Dcs", lambda _: self.dcs)
         monkeypatch.setattr(site, "stop_cleanly", lambda _: self.deeds.append("stop"))
         monkeypatch.setattr(site, "stop_for_rewind", lambda _: self.deeds.append("rewind"))
         monkeypatch.setattr(site, "move_aside", lambda _, kept, _why: self.deeds.append(kept.name.split("-")[0]))

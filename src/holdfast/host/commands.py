@@ -6,6 +6,7 @@ is read or fed while it runs. A command reads nothing from our standard input un
 
 import math
 import os
+import pwd
 import signal
 import subprocess
 import sys
@@ -163,6 +164,15 @@ def pipe(source: Argv, sink: Argv, timeout_s: float, **options: Unpack[Options])
         return last if said.ok else said
     # Either may be the cause of the other's failure.
     return last._replace(stderr=said.stderr + last.stderr) if code > 0 else last
+
+
+def become(user: str) -> None:
+    """Give up root for good, and go on as a user with that user's groups. Does nothing unless we are root."""
+    if os.geteuid() == 0:
+        found = pwd.getpwnam(user)
+        os.initgroups(user, found.pw_gid)
+        os.setgid(found.pw_gid)
+        os.setuid(found.pw_uid)
 
 
 def slowness() -> float:

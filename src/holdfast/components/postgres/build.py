@@ -11,7 +11,7 @@ from holdfast.components.postgres.names import (
     CONFIGURATION,
     DATA,
     NAMESPACE,
-    PROLOGUE,
+    PATCHES,
     Names,
     api_url,
     names_of,
@@ -45,7 +45,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     names = names_of(spec, layer)
     return Declaration(
         offers=offers(names, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
-        # First: a server does not start with a command for its log that is not there.
+        # First: a server does not start with an archive_command that is not there.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
         peers=(
             Peer(names.port, "streaming replication", between_sites=True),
@@ -70,7 +70,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(f"{DATA}/{names.version}", owner="postgres", group="postgres"),
         Directory(names.evidence, owner="postgres", group="postgres", mode=0o700),
         Directory(names.library),
-        Directory(PROLOGUE),
+        Directory(PATCHES),
         *certificates(names, context.host.name),
         *scripts,
         *_configuration(context),
@@ -81,7 +81,7 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         Unit(names.unit, verify=_verification(context)),
         *site_parts(context, scripts, _archive(context)),
-        *_upkeep(context),
+        *_maintenance(context),
         *_steps(context),
     )
 
@@ -153,22 +153,20 @@ def _facts(context: Context) -> dict[str, object]:
     }
 
 
-def _upkeep(context: Context) -> tuple[Part, ...]:
-    """Return the units of what a timer runs."""
+def _maintenance(context: Context) -> tuple[Part, ...]:
+    """Return the timer and the service that run `service/maintenance.py`."""
     names = own_names(context)
-    timer = f"{names.upkeep}.timer"
+    timer, schedule = f"{names.upkeep}.timer", render(__package__, "maintenance.timer.j2")
     service = render(
         __package__,
-        "upkeep.service.j2",
+        "maintenance.service.j2",
         names=names,
         turn=context.peers.index(context.host),
         limit="given" if SLOT_LIMIT in options_of(context.layer).parameters else "measured",
     )
     return (
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
-        File(
-            f"/etc/systemd/system/{timer}", render(__package__, "upkeep.timer.j2"), unit=timer, effect=Effect.RESTART
-        ),
+        File(f"/etc/systemd/system/{timer}", schedule, unit=timer, effect=Effect.RESTART),
         Unit(timer),
     )
 
@@ -190,7 +188,7 @@ def _leads(context: Context) -> File:
 
 
 def _archive(context: Context) -> ArchiveTerms | None:
-    """Return the terms of who keeps the log of this member; None when nobody does."""
+    """Return the terms of this member's WAL archive; None without one."""
     return next((each.offer.terms for each in context.bound(ArchiveTerms)), None)
 
 
@@ -222,7 +220,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
             mode=0o600,
             sensitive=True,
         ),
-        _prologue(),
+        _patches(),
         File(
             f"/etc/systemd/system/{names.unit}.d/holdfast.conf",
             _drop_in(context),
@@ -232,8 +230,8 @@ def _configuration(context: Context) -> tuple[Part, ...]:
     )
 
 
-def _prologue() -> File:
-    return File(f"{PROLOGUE}/sitecustomize.py", program(__package__, "sitecustomize"))
+def _patches() -> File:
+    return File(f"{PATCHES}/sitecustomize.py", program(__package__, "sitecustomize"))
 
 
 def _json(data: object) -> str:
@@ -269,8 +267,8 @@ def _drop_in(context: Context) -> str:
         __package__,
         "patroni.service.j2",
         names=own_names(context),
-        prologue=PROLOGUE,
-        digest=digest([_prologue()]),
+        patches=PATCHES,
+        digest=digest([_patches()]),
         variable=f"PATRONI_{terms.protocol.upper()}_HOSTS",
         protocol=terms.protocol,
         gateway=terms.gateway,

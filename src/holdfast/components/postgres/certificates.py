@@ -8,7 +8,7 @@ from holdfast.model.parts import Directory, Effect, File, Part, value
 
 def certificates(names: Names, host: str) -> Iterable[Part]:
     """Return the folders and files of all three."""
-    # A reload makes Patroni's API and PostgreSQL read their certificates anew; its clients read them at every
+    # A reload makes Patroni's API and PostgreSQL reread their certificates; its clients read them at every
     # connection. No session ends, so rotation has no downtime.
     for folder in (names.tls, f"{names.tls}/api", f"{names.tls}/dcs"):
         yield Directory(folder, owner="postgres", group="postgres", mode=0o700)

@@ -1,4 +1,4 @@
-"""What all members share: how their files are made, and the dynamic configuration, kept by Patroni in the dcs."""
+"""The defaults of PostgreSQL's parameters, of initdb and of Patroni, each with its reason."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -15,7 +15,7 @@ from holdfast.model.terms import ArchiveTerms
 # loop_wait + retry_timeout = 6 s after the cut, long before its key ends at 19 s and another one may lead.
 TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 
-# A new leader begins a new segment of its log (postgres-promoted), and the first commit waits until the rest of the
+# A new leader begins a new WAL segment (postgres-promoted), and the first commit waits until the rest of the
 # old one is on a replica. Of the usual 16 MB that took a second.
 SEGMENT_MB = 2
 # How the files of a new database are made.
@@ -94,7 +94,7 @@ def dynamic(
 ) -> dict[str, Any]:
     """Return the whole dynamic configuration of a cluster with so many database hosts.
 
-    ``tls``: its certificates; ``archive``: the terms of who keeps its log, if anybody does.
+    ``tls``: its certificates; ``archive``: the terms of its WAL archive, if it has one.
     """
     return {
         "ttl": TTL_S,
@@ -111,7 +111,7 @@ def dynamic(
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
-            # An old leader that can neither follow nor be rewound is copied anew: nobody has to be called.
+            # An old leader that can neither follow nor be rewound is rebuilt: nobody has to be called.
             "remove_data_directory_on_rewind_failure": True,
             "remove_data_directory_on_diverged_timelines": True,
             "parameters": _parameters(options, hosts, tls, archive),
@@ -126,7 +126,7 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
     following = dict.fromkeys(FOLLOWING_HOSTS, str(max(16, 2 * hosts)))
     given = {name.lower(): literal(text_of(name, each)) for name, each in options.parameters.items()}
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
-    # A segment that is not full is handed over after 30 s: so much is lost at most when all servers are.
+    # A segment that is not full is archived after 30 s: so much is lost at most when all servers are.
     kept = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
     return {**_PARAMETERS, **certificate, **following, **kept, **given}
 

@@ -69,7 +69,7 @@ _SHOW_SLOT = """select coalesce(wal_status, 'unknown') || ' ' || pg_wal_lsn_diff
     from pg_replication_slots where slot_name = 'holdfast_drill'"""
 # Patroni drops a slot that it does not know within a second: then the journal says so.
 _SHOW_OR_TOLD = 'unit=$1; shift; "$@"; journalctl --quiet --no-pager --output=cat --since=-20s --unit="$unit"'
-# The largest table of the application: 8 bytes in the middle of its first page are turned round. The page as it was
+# The largest table of the application: 8 bytes in the middle of its first page are flipped. The page as it was
 # stays beside the data for whoever looks into it; it is not put back, as the server may have written since.
 _CORRUPT = """
 import os, subprocess, sys
@@ -101,7 +101,7 @@ real="$1.before-drill"
 printf '#!/bin/sh\\ncase "$1" in --help | --version) exec %s "$1" ;; esac\\n' "$real" > "$1"
 printf 'echo "a drill: this pg_rewind fails" >&2\\nexit 1\\n' >> "$1"
 """
-# Copy the data anew from the leader, as one does with a damaged replica. Nothing to do when nothing was damaged.
+# Rebuild the member from the leader, as one does with a damaged replica. Nothing to do when nothing was damaged.
 _REBUILD = """
 import json, os, ssl, sys, time, urllib.request
 kept, url, tls = sys.argv[1:4]
@@ -113,7 +113,7 @@ def ask(path, data=None):
     with urllib.request.urlopen(urllib.request.Request(url + path, data), timeout=10, context=context) as answer:
         return answer.read()
 if json.loads(ask("/patroni"))["role"] in ("primary", "master"):
-    sys.exit("this member leads now: hand its lead over, then rebuild it")
+    sys.exit("this member leads now: switch over, then rebuild it")
 before = json.loads(ask("/patroni")).get("postmaster_start_time")
 ask("/reinitialize", b'{"force": true}')
 end = time.monotonic() + 90
@@ -126,7 +126,7 @@ while time.monotonic() < end:
     if state.get("replication_state") == "streaming" and state.get("postmaster_start_time") != before:
         os.unlink(kept)
         sys.exit(0)
-sys.exit("the copy from the leader did not come to an end within 90 s")
+sys.exit("the rebuild did not end within 90 s")
 """
 
 MILESTONES = (
@@ -212,6 +212,10 @@ def _postmaster_kill(context: Context) -> Injection:
     return Injection(context.host.name, (inject,), (), (Evidence(_journal(context), read_crash),))
 
 
+def _sql(context: Context, text: str) -> tuple[str, ...]:
+    return (*_SQL, "-d", own_names(context).conninfo(), "-c", " ".join(text.split()))
+
+
 def _journal(context: Context) -> tuple[str, ...]:
     unit = own_names(context).unit
     return ("journalctl", "--quiet", "--no-pager", "--output=cat", "--since=-20s", f"--unit={unit}")
@@ -225,7 +229,7 @@ def read_crash(output: Output) -> str:
 
 
 def _backend_kill(context: Context) -> Injection:
-    inject = shell(_KILL_BACKEND, *_SQL, "-d", own_names(context).conninfo(), "-c", " ".join(_ONE_BACKEND.split()))
+    inject = shell(_KILL_BACKEND, *_sql(context, _ONE_BACKEND))
     shown = Evidence(_journal(context), said("was terminated by signal 9", "a session was terminated by signal 9"))
     return Injection(context.host.name, (inject,), (), (shown,))
 
@@ -265,7 +269,7 @@ def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
 
 
 def _use_up(context: Context) -> Injection:
-    shown = Evidence((*_SQL, "-d", own_names(context).conninfo(), "-c", " ".join(_SESSIONS.split())), read_sessions)
+    shown = Evidence(_sql(context, _SESSIONS), read_sessions)
     argv = ("python3", "-c", _HOG, f"port={own_names(context).port}")
     return run_beside(context.host.name, _HOG_UNIT, ("--uid=postgres",), argv, shown)
 
@@ -278,13 +282,8 @@ def read_sessions(output: Output) -> str:
 
 
 def _make_slot(context: Context) -> Injection:
-    make, drop = (
-        (*_SQL, "-d", own_names(context).conninfo(), "-c", _MAKE_SLOT),
-        (*_SQL, "-d", own_names(context).conninfo(), "-c", _DROP_SLOT),
-    )
-    question = (*_SQL, "-d", own_names(context).conninfo(), "-c", " ".join(_SHOW_SLOT.split()))
-    shown = Evidence(shell(_SHOW_OR_TOLD, own_names(context).unit, *question), read_slot)
-    return Injection(context.host.name, (make,), (drop,), (shown,))
+    shown = Evidence(shell(_SHOW_OR_TOLD, own_names(context).unit, *_sql(context, _SHOW_SLOT)), read_slot)
+    return Injection(context.host.name, (_sql(context, _MAKE_SLOT),), (_sql(context, _DROP_SLOT),), (shown,))
 
 
 def read_slot(output: Output) -> str:
@@ -302,14 +301,14 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-data",
             "delete all data of the database on {hosts}",
             "leader",
-            "another one leads, and the data are copied from it; nothing acknowledged is lost",
-            "the data directory on {hosts} was deleted: Patroni has copied it anew from the leader",
+            "another one leads, and this one is rebuilt from it; nothing acknowledged is lost",
+            "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
             _each(known, _delete),
             ("D10",),
         ),
         Fault(
             "postgres-page",
-            "turn 8 bytes round in a page of the application's largest table on {hosts}",
+            "flip 8 bytes in a page of the application's largest table on {hosts}",
             "replica",
             _UNTOUCHED,
             "page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
@@ -320,8 +319,8 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "postgres-rewind",
             "let pg_rewind fail on {hosts}",
             "everyone",
-            "an old leader that cannot be rewound is copied anew by itself, and follows",
-            "pg_rewind failed on {hosts}, so its data were copied anew from the leader",
+            "an old leader that cannot be rewound is rebuilt automatically, and follows",
+            "pg_rewind failed on {hosts}, so it was rebuilt from the leader",
             _each(known, _break_rewind),
             ("D9",),
             hold_s=150.0,
@@ -350,8 +349,10 @@ def read_rewind(output: Output) -> str:
 
 
 def _delete(context: Context) -> Injection:
-    # Patroni copies the data anew by itself: there is nothing to heal.
-    shown = Evidence(_journal(context), said("bootstrap from leader", "Patroni found no data, and copies them anew"))
+    # Patroni rebuilds the member by itself: there is nothing to heal.
+    shown = Evidence(
+        _journal(context), said("bootstrap from leader", "Patroni found no data, and rebuilds the member")
+    )
     return Injection(context.host.name, (("rm", "-rf", own_names(context).data),), (), (shown,))
 
 

@@ -16,7 +16,7 @@ DATA = "/var/lib/postgresql"
 # Starts one of the programs that all databases of a host share, and the one that runs copies of them.
 TOOL, COPY = f"{LIBRARY}/postgres-tool", f"{LIBRARY}/postgres-copy"
 # Where Python finds ``sitecustomize``, which it loads before Patroni.
-PROLOGUE = f"{LIBRARY}/patroni"
+PATCHES = f"{LIBRARY}/patroni"
 # Where a cluster with a name of its own listens: one of so many pairs of ports, which follows from the name.
 FIRST_PORT, PAIRS = 5500, 200
 # Before a command line: it runs as the server itself does.
@@ -28,8 +28,8 @@ class Names:
     """The names of one database cluster, the same on all of its hosts.
 
     ``scope``: what Patroni calls it. ``config``: Patroni's own file; ``folder`` has the rest of its configuration.
-    ``runtime``: below /run. ``library``: of its scripts. ``upkeep``: what a timer runs. ``evidence``: what a deposed
-    leader wrote last, kept before it is rewound. ``secrets``: what the names of its passwords begin with.
+    ``runtime``: below /run. ``library``: of its scripts. ``upkeep``: its maintenance unit. ``evidence``: what a
+    deposed leader wrote last, kept before it is rewound. ``secrets``: what the names of its passwords begin with.
     """
 
     scope: str
@@ -96,7 +96,7 @@ class Names:
 
     @property
     def bootstrap_note(self) -> str:
-        """Says how a new cluster gets its first data, on the member that makes them."""
+        """Says how far the bootstrap of a new cluster is, on the member that runs it."""
         return f"/run/{self.runtime}/bootstrap.json"
 
     @property
@@ -106,12 +106,12 @@ class Names:
 
     @property
     def unfinished(self) -> str:
-        """Is there while that member's data are not whole."""
+        """Exists until that member's bootstrap has ended."""
         return f"{self.data}.unfinished"
 
     @property
     def strict(self) -> str:
-        """Is there while commits wait for a replica in any case, with what ends that."""
+        """Exists while a restore has switched strict synchronous mode on, and holds the earlier value."""
         return f"{self.data}.strict"
 
     @property
@@ -130,42 +130,23 @@ class Names:
 
 def names_of(spec: Spec, layer: Layer) -> Names:
     """Return the names of the database cluster that a layer is."""
-    version, own = options_of(layer).version, layer.name
-    if own == layer.kind:
-        return first_names(spec.name, version)
-    port = FIRST_PORT + 2 * layer.number_below(PAIRS)
+    own, first = layer.name, layer.name == layer.kind
+    # The layer that is called like its kind has the usual names and ports.
+    suffix, port = ("", 5432) if first else (f"-{own}", FIRST_PORT + 2 * layer.number_below(PAIRS))
     return Names(
-        scope=f"{spec.name}-{own}",
-        version=version,
+        scope=f"{spec.name}{suffix}",
+        version=options_of(layer).version,
         port=port,
-        api_port=port + 1,
-        # Debian's template for one cluster of several.
-        unit=f"patroni@{own}.service",
-        upkeep=f"postgres-upkeep-{own}",
-        config=f"{CONFIGURATION}/{own}.yml",
-        folder=f"{CONFIGURATION}/{own}",
-        runtime=f"patroni-{own}",
-        library=f"{LIBRARY}/postgres-{own}",
-        evidence=f"{DATA}/evidence-{own}",
-        secrets=f"database-{own}",
-    )
-
-
-def first_names(cluster: str, version: int) -> Names:
-    """Return the names of the database cluster that is called just that."""
-    return Names(
-        scope=cluster,
-        version=version,
-        port=5432,
-        api_port=8008,
-        unit="patroni.service",
-        upkeep="postgres-upkeep",
-        config=f"{CONFIGURATION}/config.yml",
-        folder=CONFIGURATION,
-        runtime="patroni",
-        library=LIBRARY,
-        evidence=f"{DATA}/evidence",
-        secrets="database",
+        api_port=8008 if first else port + 1,
+        # Debian has a template for one cluster of several.
+        unit="patroni.service" if first else f"patroni@{own}.service",
+        upkeep=f"postgres-upkeep{suffix}",
+        config=f"{CONFIGURATION}/{'config' if first else own}.yml",
+        folder=CONFIGURATION if first else f"{CONFIGURATION}/{own}",
+        runtime=f"patroni{suffix}",
+        library=LIBRARY if first else f"{LIBRARY}/postgres{suffix}",
+        evidence=f"{DATA}/evidence{suffix}",
+        secrets=f"database{suffix}",
     )
 
 

@@ -1,4 +1,4 @@
-"""What a database member offers: SQL, its log, its figures, and what watches over its leader must know."""
+"""What a database member offers: SQL, WAL, metrics, and what early failover must know."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""What is done to a running cluster as a whole: another leader, and the data of an earlier moment."""
+"""The operator's side of a switchover and of a point-in-time recovery: their tasks, and when each is done."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -12,8 +12,10 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import Moment, NoMomentError, Search
 from holdfast.model.task import Late, Task, leaves
 
-# `service/restore.py` gives a member less time to stop (`STOP_S`) than it has itself.
-HOLD_S, RESTORE_S = 900.0, 48 * 3600.0
+# `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than this.
+HOLD_TIMEOUT_S = 900.0
+# The only timeout of a recovery. It must never end one that is merely large: a week is 500 GB at under 1 MB/s.
+RESTORE_TIMEOUT_S = 7 * 86400.0
 
 
 def switchover(context: Context, to_host: str) -> Task:
@@ -110,7 +112,7 @@ def _hold(context: Context, note: Mapping[str, Any]) -> Task:
         why="nobody may write or read what is about to be replaced",
         interrupts="the database is away until it is restored" if last else "",
         late=late,
-        timeout_s=HOLD_S,
+        timeout_s=HOLD_TIMEOUT_S,
     )
 
 
@@ -118,16 +120,16 @@ def _restore(context: Context, note: Mapping[str, Any], members: list[Member]) -
     return Task(
         context.member,
         (*own_names(context).program("restore"), "restore", json.dumps(note)),
-        what=f"{context.member.name} gets the data of that moment from the archive, and leads; the others follow it",
-        why="only files that differ are copied, then the log is replayed; if that fails, all is as it was before",
+        what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
+        why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
         interrupts="writes wait until a replica has the restored data, too, for a minute at most",
         late=_not_there(members, note["before"]),
-        timeout_s=RESTORE_S,
+        timeout_s=RESTORE_TIMEOUT_S,
     )
 
 
 def _not_there(members: list[Member], before: int) -> Late:
-    """Members that do not run on a newer timeline; whoever is copied anew for hours will."""
+    """Members that do not run on a newer timeline; one that is being rebuilt for hours will."""
 
     def late(readings: Mapping[Member, Reading]) -> list[Member]:
         known = {member: readings[member] for member in members}
@@ -145,9 +147,9 @@ def _undo(context: Context, note: Mapping[str, Any]) -> Task:
     return Task(
         context.member,
         (*own_names(context).program("restore"), "undo", json.dumps(note)),
-        what="the restore that has not ended is given up",
+        what="the unfinished restore is cancelled",
         why=f"{note['former']} has all that was there before, and leads again",
         interrupts="",
         late=late,
-        timeout_s=HOLD_S,
+        timeout_s=HOLD_TIMEOUT_S,
     )

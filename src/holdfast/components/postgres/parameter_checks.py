@@ -1,6 +1,6 @@
-"""PostgreSQL's parameters: which there are, what each takes, and which only a restart brings into force.
+"""Checks a user's PostgreSQL parameters: name, type, range, and whether a change needs a restart.
 
-``parameter_catalogue.txt`` is PostgreSQL 17's own catalogue, made by ``scripts/postgres-parameters``.
+``parameter_catalogue.txt`` is PostgreSQL 17's own, made by ``scripts/postgres-parameters``. Values: `defaults.py`.
 """
 
 import math

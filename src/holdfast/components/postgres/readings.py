@@ -39,7 +39,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
 def _held(note: Mapping[str, Any], archived: bool) -> Reading:
     """Say for what a member waits that has stopped for a restore."""
     until = f"{note['leads']} leads" if note["leads"] else f"the database is restored on {note['host']}"
-    remedy = "if nobody is at it: holdfast restore goes on with another --to, too; --undo gives it up"
+    remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
     facts = {"held": note["host"]} | ({"archived": "all WAL"} if archived else {})
     return Reading(State.DOWN, reason=f"stopped until {until}", facts=facts, remedy=remedy)
 
@@ -53,9 +53,7 @@ def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: st
     if pid := hindrance.get("pid"):
         return f"replay goes on when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
     if _role(own) == "replica" and own.get("replication_state") != "streaming":
-        return (
-            "it follows again by itself, copied anew if it must be; if not, journalctl -u 'patroni*' there tells why"
-        )
+        return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' on that host says why"
     return ""
 
 
@@ -80,7 +78,7 @@ def _filling(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> str:
         return f"is restored from the backups: {hindrance['restored_kb'] // 1024} MiB so far"
     if "copied_kb" in hindrance and _role(own) != "leader" and own.get("replication_state") != "streaming":
         so_far = f"{hindrance['copied_kb'] // 1024} MiB so far"
-        return f"is copied anew from the leader, as {hindrance['copied_because']}: {so_far}"
+        return f"is being rebuilt from the leader, as {hindrance['copied_because']}: {so_far}"
     return "is copied from the leader" if own["state"] == "creating replica" else ""
 
 

@@ -13,7 +13,7 @@ from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
 SITE_MODULES = ("remote_archive", "heartbeat", "site", "standby")
-# Keeps the log for the other site on all members, so that it outlives a failover. A standby cluster has none.
+# Keeps WAL for the other site on all members, so that it outlives a failover. A standby cluster has none.
 SLOTS: dict[str, Any] = {"slots": {"other_site": {"type": "physical", "cluster_type": "primary"}}}
 
 

@@ -12,7 +12,7 @@ from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
 from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Spec
 
-# Silence of the leader's host until the next leader commits: measured 22 to 26 s with the timings of settings.py.
+# Silence of the leader's host until the next leader commits: measured 22 to 26 s with the timings of defaults.py.
 HOST_DEATH_S = 26.0
 # The same with `early_failover`, which needs so many hosts: measured 1.6 to 2.2 s.
 EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
@@ -56,7 +56,7 @@ _HARMFUL = {
 }
 
 
-# Every replica needs one, and one that is copied anew needs two; by default there are as many again.
+# Every replica needs one, and one that is being rebuilt needs two; by default there are as many again.
 FOLLOWING_HOSTS = ("max_replication_slots", "max_wal_senders")
 
 # Layers whose files would be those of the cluster that is called database.
@@ -139,13 +139,11 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
 
 
 def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield parameters by which the log would go somewhere else than to the backups."""
+    """Yield parameters by which WAL would not reach the backups."""
     for name in options_of(layer).parameters if spec.of_kind("backup") else ():
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
-            yield Problem(
-                path, f"{name} is set by Holdfast: the backups need the log", "remove it, or the layer backup"
-            )
+            yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the layer backup")
 
 
 def _owned(name: str) -> Wrong | None:

@@ -6,7 +6,7 @@ SYMPTOMS = (
     Symptom(
         Rank.PROCESS,
         r"server process \(PID \d+\) was terminated by signal 9",
-        "a session of PostgreSQL on {host} was killed, so it ended all others and started anew",
+        "a session of PostgreSQL on {host} was killed, so it ended all others and restarted",
         "the kernel does so when memory runs out: holdfast logs --host {host} 'Out of memory'",
     ),
     Symptom(

@@ -1,12 +1,10 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What the programs know of their member: the facts that the design wrote, and the files that they share."""
 
-import os
-import pwd
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from holdfast.host import records
+from holdfast.host import commands, records
 
 from .state import Restore
 
@@ -108,12 +106,8 @@ def facts_for_root(path: str) -> Facts:
 def read_facts(path: str) -> Facts:
     """Read the facts, and go on as the server's own user. Raises OSError, Malformed."""
     facts = facts_for_root(path)
-    if os.geteuid() == 0:
-        # The folders that the server may write to are no place for root.
-        user = pwd.getpwnam(USER)
-        os.initgroups(USER, user.pw_gid)
-        os.setgid(user.pw_gid)
-        os.setuid(user.pw_uid)
+    # The folders that the server may write to are no place for root.
+    commands.become(USER)
     return facts
 
 

@@ -20,7 +20,7 @@ import argparse
 import os
 import sys
 
-from holdfast.host import records, restore_tests
+from holdfast.host import commands, records, restore_tests
 from holdfast.host.errors import Failed
 
 from .backups import back_up_now, upkeep
@@ -96,11 +96,7 @@ def main() -> None:
 
 def become_owner() -> None:
     """Go on as the user whom databases and repositories belong to."""
-    owner = (FOLDER / "tls").stat()
-    if os.getuid() != owner.st_uid:
-        os.initgroups((FOLDER / "tls").owner(), owner.st_gid)
-        os.setgid(owner.st_gid)
-        os.setuid(owner.st_uid)
+    commands.become((FOLDER / "tls").owner())
     os.chdir("/")
 
 

@@ -2,7 +2,6 @@
 """The database's keys in the dcs: Patroni's, and ours for restores."""
 
 import json
-import ssl
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -20,10 +19,10 @@ RESTORE, RESTORES = "restore", "restores"
 
 
 class Dcs:
-    """The keys below a prefix. The members are asked in the same order each time, the nearest first."""
+    """The keys of a member's database. The dcs members are asked in the order of the facts, the nearest first."""
 
-    def __init__(self, endpoints: Iterable[str], gateway: str, prefix: str, context: ssl.SSLContext) -> None:
-        self.endpoints, self.gateway, self.prefix, self.context = tuple(endpoints), gateway, prefix, context
+    def __init__(self, facts: Facts) -> None:
+        self.facts, self.context = facts, credentials(f"{facts.tls}/dcs")
 
     def texts(self, *names: str) -> dict[str, str]:
         """Return the values of those keys that exist, all from one revision. Raises DcsError."""
@@ -68,13 +67,8 @@ class Dcs:
         return name if (told.get("role"), told.get("state")) == ("primary", "running") else ""
 
     def _key(self, name: str) -> str:
-        return encoded(self.prefix + name)
+        return encoded(self.facts.prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **more: object) -> dict[str, Any]:
-        members = Gateway(self.endpoints, self.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
+        members = Gateway(self.facts.dcs, self.facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
         return members.post("/kv/txn", {"success": requests, **more})
-
-
-def dcs_of(facts: Facts) -> Dcs:
-    """Return the keys of a member's database."""
-    return Dcs(facts.dcs, facts.gateway, facts.prefix, credentials(f"{facts.tls}/dcs"))

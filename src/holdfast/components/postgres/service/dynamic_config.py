@@ -107,7 +107,8 @@ def is_taken(api: Api, wanted: Config) -> bool:
         current = api.ask("/config")
         if wanted != without(current, PAUSE, STANDBY, FORMER):
             # Only what a server runs with is worth going back to.
-            former = without(current, PAUSE, STANDBY, FORMER) if is_in_use(api) else current.get(FORMER)
+            in_use = is_running(api) and is_current(api)
+            former = without(current, PAUSE, STANDBY, FORMER) if in_use else current.get(FORMER)
             api.ask("/config", "PUT", with_pause(wanted, current) | ({FORMER: former} if former else {}))
     except OSError as error:
         if isinstance(error, urllib.error.HTTPError) and error.code < 500:
@@ -119,11 +120,6 @@ def is_taken(api: Api, wanted: Config) -> bool:
 def with_pause(config: Config, current: Config) -> Config:
     """Return a configuration with an operator's pause and a standby site's source, if there are any."""
     return config | {key: current[key] for key in (PAUSE, STANDBY) if key in current}
-
-
-def is_in_use(api: Api) -> bool:
-    """Tell whether the server runs with what the dcs has."""
-    return is_running(api) and is_current(api)
 
 
 def is_current(api: Api) -> bool:

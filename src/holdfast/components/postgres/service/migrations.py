@@ -12,7 +12,6 @@ ENVIRONMENT is the file with DATABASE_URL. This program runs as USER, and logs i
 
 import json
 import os
-import pwd
 import select
 import sys
 from contextlib import ExitStack, suppress
@@ -80,7 +79,8 @@ Data = dict[str, Any]
 def main(environment: str, user: str, verb: str, *rest: str) -> None:
     """Run a verb, as the application's user."""
     login = login_of(Path(environment).read_text())
-    become(user)
+    commands.become(user)
+    os.chdir("/")
     if verb == "list":
         print(query(login, LIST, name=rest[0]))
     elif verb == "note":
@@ -104,16 +104,6 @@ def login_of(environment: str) -> dict[str, str]:
     # Else it looks for certificates in the user's home, and gives up where that belongs to a container.
     found["HOME"] = "/nonexistent"
     return found | more | {"PGPASSWORD": unquote(url.password or ""), "PGOPTIONS": SESSION, "PGCONNECT_TIMEOUT": "5"}
-
-
-def become(user: str) -> None:
-    """Go on as the user whose password this is."""
-    if os.getuid() == 0:
-        found = pwd.getpwnam(user)
-        os.initgroups(user, found.pw_gid)
-        os.setgid(found.pw_gid)
-        os.setuid(found.pw_uid)
-    os.chdir("/")
 
 
 def query(login: dict[str, str], text: str, **values: str) -> str:

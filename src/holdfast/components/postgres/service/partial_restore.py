@@ -66,13 +66,6 @@ AND NOT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = extname
 SPLIT = "\x1f"
 
 
-def restore_part(copy: Path, production: Path, database: str, table: str) -> str:
-    """Restore a table, or with ``table`` "" a database; say where it is now. Raises Failed."""
-    if not table:
-        return restore_database(copy, production, database)
-    return restore_table(copy, production, database or only_one_with(copy, table), table)
-
-
 def restore_database(copy: Path, production: Path, name: str) -> str:
     """Restore a whole database, under another name if its own is taken. Raises Failed."""
     if name not in databases(copy):

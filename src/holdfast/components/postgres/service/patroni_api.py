@@ -1,13 +1,13 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Patroni's REST API, and what its answers mean."""
 
-import http.client
 import json
-import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Mapping
 from typing import Any
+
+from holdfast.host import peers
 
 # An answer of Patroni's, or its dynamic configuration.
 Json = Mapping[str, Any]
@@ -22,7 +22,7 @@ class Api:
 
     def __init__(self, url: str, tls: str) -> None:
         self.url, self.tls = url, tls
-        context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
+        context = peers.anonymous(tls)
         context.load_cert_chain(f"{tls}/api/host.crt", f"{tls}/api/host.key")
         self.open = urllib.request.build_opener(urllib.request.HTTPSHandler(context=context)).open
 
@@ -42,7 +42,7 @@ class Api:
         """Return the answer; an empty one if there is none."""
         try:
             found = self.ask(path)
-        except (OSError, ValueError, http.client.HTTPException):
+        except peers.TROUBLE:
             return {}
         return found if isinstance(found, dict) else {}
 

@@ -19,7 +19,9 @@ from .postmaster import why_it_ended
 from .sessions import SUPERUSER, as_postgres, environment_of, psql, run
 
 ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
-NO_TARGET = ("-crecovery_target_time=", "-crecovery_target_xid=", "-crecovery_target_lsn=", "-crecovery_target=")
+NO_TARGET = dict.fromkeys(("recovery_target_time", "recovery_target_xid", "recovery_target_lsn"), "")
+# For a server that recovers on its own. With hot_standby, a parameter that was higher in the past would pause it.
+UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off"}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
 NO_PRIMARY = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
@@ -54,7 +56,7 @@ class Recovery:
         recovered = self._replay()
         if not recovered and ENDED_TOO_EARLY in self._log():
             print("nothing was written after the recovery target: replaying all WAL")
-            recovered = self._replay(*NO_TARGET)
+            recovered = self._replay(**NO_TARGET, recovery_target="")
         if not recovered:
             raise Failed(f"the WAL cannot be replayed: {why_it_ended(self._log())}")
         self._fetch_histories()
@@ -71,29 +73,22 @@ class Recovery:
                 if not is_up:
                     raise Failed(f"crash recovery has failed: {why_it_ended(self._log())}")
 
-    def _replay(self, *options: str) -> bool:
+    def _replay(self, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server gave up."""
-        with self._server(*options) as is_up:
+        with self._server(**settings) as is_up:
             if is_up:
                 self._open_databases()
         return is_up
 
     @contextmanager
-    def _server(self, *options: str) -> Iterator[bool]:
+    def _server(self, **settings: str) -> Iterator[bool]:
         """Run PostgreSQL where only this program can reach it; yield whether it has come up, once recovery has ended.
 
         Not through Patroni, which would write recovery settings of its own, and replay past the target.
         """
-        isolated = {
-            "listen_addresses": "",
-            "unix_socket_directories": self.private,
-            "port": PORT,
-            "synchronous_standby_names": "",
-            # With it, a parameter that was higher in the past would pause the recovery.
-            "hot_standby": "off",
-        }
-        own = [f"-c{name}={value}" for name, value in isolated.items()]
-        argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *own, *options)
+        every = UNREACHABLE | {"unix_socket_directories": str(self.private), "port": PORT} | settings
+        options = [f"-c{name}={value}" for name, value in every.items()]
+        argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
         (self.private / "log").unlink(missing_ok=True)
         with (
             # A new file: in a folder of the server's user, root writes to nothing that exists.

@@ -17,7 +17,7 @@ from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
 
-from .dcs import dcs_of
+from .dcs import Dcs
 from .dropped_tables import last_drop
 from .facts import Facts, read_facts
 from .restore_note import RestoreNote
@@ -29,7 +29,7 @@ def main(path: str, wanted: str) -> None:
     facts = read_facts(path)
     if not facts.archive:
         raise Failed("this database has no backups: add backup: {} under layers, and apply")
-    dcs = dcs_of(facts)
+    dcs = Dcs(facts)
     print(json.dumps([each.as_data() for each in choices(facts, wanted, dcs.pending_restore(), dcs.past_restores())]))
 
 

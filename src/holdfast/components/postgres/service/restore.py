@@ -25,7 +25,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
 from . import roles
-from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs, dcs_of
+from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
 from .facts import Facts, read_facts
 from .maintenance import leave_strict_mode
 from .patroni_api import Api, Json, members
@@ -52,7 +52,7 @@ def main(path: str, verb: str, text: str) -> None:
     """Run a verb."""
     signal.signal(signal.SIGTERM, on_sigterm)
     facts = read_facts(path)
-    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, dcs_of(facts), records.parse(RestoreNote, text))
+    {"hold": hold, "restore": restore, "undo": undo}[verb](facts, Dcs(facts), records.parse(RestoreNote, text))
 
 
 def on_sigterm(_signal: int, _frame: FrameType | None) -> None:

@@ -9,6 +9,7 @@ postgres-copy give FOLDER "" TABLE               the same, from the only databas
 """
 
 import os
+import pwd
 import re
 import sys
 from collections.abc import Iterator
@@ -17,26 +18,23 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.host import records
+from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
-from .partial_restore import restore_part
+from .partial_restore import only_one_with, restore_database, restore_table
 from .postmaster import remove_stale_pid_file, why_it_ended
-from .recovery import ENDED_TOO_EARLY
+from .recovery import ENDED_TOO_EARLY, NO_TARGET, UNREACHABLE
 from .sessions import binaries, connection, owner_of, run, sql, tool
 
 RUNTIME = Path("/run/postgresql")
 # Whatever its own files say, the copy follows nobody, and none of its WAL reaches production's archive.
 ISOLATED = {
-    "listen_addresses": "",
+    **UNREACHABLE,
     "port": "5432",
     "archive_mode": "off",
     "archive_command": "/bin/false",
     "primary_conninfo": "",
-    "synchronous_standby_names": "",
-    # With it, a parameter that was higher in the past would pause the recovery.
-    "hot_standby": "off",
     "logging_collector": "off",
     "log_destination": "stderr",
     "log_timezone": "UTC",
@@ -48,7 +46,6 @@ SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20",
 HBA_FOR_PEOPLE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident otherwise: only this program connects, as any role.
 HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
-NO_TARGET = dict.fromkeys(("recovery_target_time", "recovery_target_xid", "recovery_target_lsn"), "")
 LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
 STOP_TIMEOUT_S = 300
 FALSE = ("", "0", "f")
@@ -85,13 +82,9 @@ def main(verb: str, folder: str, *rest: str) -> None:
 
 def become(data: Path) -> None:
     """Go on as the owner of the data; a server refuses to run as root."""
-    owner = data.lstat()
-    if not owner.st_uid:
+    if not (owner := data.lstat().st_uid):
         sys.exit(f"{data} belongs to root: it is not a restored copy of a database")
-    if os.getuid() != owner.st_uid:
-        os.initgroups(data.owner(), owner.st_gid)
-        os.setgid(owner.st_gid)
-        os.setuid(owner.st_uid)
+    commands.become(pwd.getpwuid(owner).pw_name)
     os.chdir("/")
 
 
@@ -200,13 +193,13 @@ def last_commit(log: str) -> float:
 def restore_into_production(copy: Path, database: str, table: str = "") -> str:
     """Restore a table or a database into production; say where it is now. Raises Failed."""
     production = copy.with_name(copy.name.rpartition("-")[0])
-    if (
-        not (production / "postmaster.pid").exists()
-        or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t"
-    ):
+    runs = (production / "postmaster.pid").exists()
+    if not runs or sql(production, "postgres", "SELECT pg_is_in_recovery()") == "t":
         raise Failed("this server is no longer the leader: run the same command again")
     with running(copy):
-        return restore_part(copy, production, database, table)
+        if table:
+            return restore_table(copy, production, database or only_one_with(copy, table), table)
+        return restore_database(copy, production, database)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ from holdfast.model import site_state
 from holdfast.model.site_state import Report, SiteView
 
 from . import remote_archive, standby
-from .dcs import CONFIG, LEADER, dcs_of
+from .dcs import CONFIG, LEADER, Dcs
 from .dynamic_config import STANDBY, Config, read, without
 from .facts import Facts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat, start_of
@@ -70,7 +70,7 @@ def configure(member: Member, before: str, wanted: Config | None) -> None:
     """Set ``standby_cluster``, or remove it, unless the configuration is no longer the text ``before``."""
     config = json.loads(before) if before else read(member.shared)
     after = without(config, STANDBY) | ({STANDBY: wanted} if wanted else {})
-    if after != config and dcs_of(member.facts).swap(CONFIG, before, json.dumps(after)):
+    if after != config and Dcs(member.facts).swap(CONFIG, before, json.dumps(after)):
         print(f"this site follows {wanted.get('host', 'nobody')}" if wanted else "this site may write")
 
 
@@ -83,7 +83,7 @@ def source(member: Member, host: str) -> Config:
 def step(member: Member, view: SiteView, own: Report | None, waited_s: float) -> bool:
     """Do the next thing that the term asks for; return whether this member was found fenced."""
     facts, far = member.facts, view.reports(member.layer, member.far)
-    keys = dcs_of(facts).texts(CONFIG, LEADER)
+    keys = Dcs(facts).texts(CONFIG, LEADER)
     config, leader = keys.get(CONFIG, ""), keys.get(LEADER, "")
     is_standby = STANDBY in json.loads(config or "{}")
     if view.term.site == member.site:
@@ -105,7 +105,7 @@ def step(member: Member, view: SiteView, own: Report | None, waited_s: float) ->
                 stop_for_rewind(facts)
         if not leader:
             # Members that were rewound seem too far behind this site's last leader to be elected.
-            dcs_of(facts).change({}, delete=["status"])
+            Dcs(facts).change({}, delete=["status"])
         return True
     # Whoever has the leader key may be in the middle of a promotion, until Patroni has seen the fence.
     return leader != facts.name or Api(facts.url, facts.tls).ask("/patroni")["role"] == "standby_leader"
@@ -218,7 +218,7 @@ def is_prepared(member: Member) -> bool:
     """Tell whether Patroni may start: this site is in charge, or fenced. A new one would make an empty database."""
     if Path(site_state.IN_CHARGE).exists():
         return True
-    config = dcs_of(member.facts).texts(CONFIG).get(CONFIG, "")
+    config = Dcs(member.facts).texts(CONFIG).get(CONFIG, "")
     if STANDBY in json.loads(config or "{}"):
         return True
     if Path(site_state.STANDBY).exists():
@@ -234,7 +234,7 @@ def clone(member: Member) -> None:
         if (view := sites.view()).term.site == member.site:
             break
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
-            configure(member, dcs_of(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
+            configure(member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
             session, environment = remote_archive.login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
             os.execve(argv[0], argv, environment)  # noqa: S606

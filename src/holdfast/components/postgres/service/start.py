@@ -16,6 +16,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from holdfast.host import files, peers
@@ -101,12 +102,11 @@ def main(path: str, variable: str, *endpoints: str) -> None:
     facts, until = read_facts(path), time.monotonic() + TIMEOUT_S
     remove_stale_pid_file(Path(facts.data))
     disable_interrupted_rewind(Path(facts.data))
-    context = peers.credentials(f"{facts.tls}/dcs")
-    first = first_that_answers(endpoints, context)
+    first = first_that_answers(endpoints, peers.credentials(f"{facts.tls}/dcs"))
     if first is None:
         sys.exit(f"no dcs member answers: {', '.join(endpoints)}")
     order = [first, *(each for each in endpoints if each != first)]
-    dcs = Dcs(order, facts.gateway, facts.prefix, context)
+    dcs = Dcs(replace(facts, dcs=order))
     hold(facts, dcs, until)
     remove_interrupted_bootstrap(facts, dcs)
     Path(facts.run, "environment").write_text(f"{variable}={','.join(order)}\n")
