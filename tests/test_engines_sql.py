@@ -193,11 +193,11 @@ def test_a_verifier_is_the_one_of_the_standard() -> None:
 
 def test_a_role_is_right_only_with_its_password_and_database() -> None:
     roles = script("postgres", "roles")
-    wanted = [{"name": "app", "password": "secret", "attributes": "LOGIN", "database": "app"}]
+    wanted = [roles["Role"]("app", "secret", "LOGIN", database="app")]
     good = {"app": roles["verifier"]("secret", b"salt")}
 
     def right(found: dict[str, Any]) -> bool:
-        return bool(roles["is_right"](wanted, found))
+        return bool(roles["is_right"](wanted, roles["Catalogue"](**found)))
 
     found = {"replica": False, "roles": good, "owners": {"app": "app"}, "open": ["postgres", "template1"]}
     assert right(found)
@@ -211,7 +211,7 @@ def test_a_role_is_right_only_with_its_password_and_database() -> None:
 
 
 def test_a_dead_postmasters_file_is_removed(tmp_path: Path) -> None:
-    forget = script("postgres", "start")["forget_dead_postmaster"]
+    forget = script("postgres", "postmaster")["remove_stale_pid_file"]
     forget(tmp_path)
     # This process lives, but it is no postmaster: so may any process be that got the number after a boot.
     (tmp_path / "postmaster.pid").write_text("1\n")

@@ -227,7 +227,7 @@ SCENARIOS = (
         "isolate the leader with clients, and let the rewinding of its data fail",
         (PlannedFault("#D9", "everyone", hold_s=150.0), PlannedFault("group-cut", "leader_side", 1.0, 40.0)),
         codes=("D9",),
-        promise="the old leader is copied anew by itself, and follows",
+        promise="the old leader is rebuilt automatically, and follows",
         settle_s=120.0,
     ),
     Scenario(
