@@ -12,10 +12,11 @@ from typing import Protocol, runtime_checkable
 import pytest
 
 from lab.cluster import NEVER, LabCluster, cluster, shared_cluster
+from lab.engines import Database, database, engine, for_another_engine
 from lab.measurements import FIGURES, Measured, measured, table
 from patience import PATIENCE, UNJUDGED, LateError
 
-__all__ = ["cluster", "measured", "shared_cluster"]
+__all__ = ["cluster", "database", "engine", "measured", "shared_cluster"]
 
 
 @runtime_checkable
@@ -27,9 +28,12 @@ class Witness(Protocol):
         ...
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Customers of a shop without power are cut off in the middle of a handshake: such sockets close themselves."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out the cases of a test that is for another engine. With its own parameter it would get its own lab."""
+    config.hook.pytest_deselected(items=[item for item in items if for_another_engine(item)])
+    items[:] = [item for item in items if not for_another_engine(item)]
     for item in items:
+        # Customers of a shop without power are cut off in the middle of a handshake: such sockets close themselves.
         if item.path.parent == Path(__file__).parent:
             item.add_marker(pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"))
 
@@ -47,7 +51,9 @@ def pytest_runtest_makereport(
     error = call.excinfo.value if call.excinfo else None
     if report.failed and call.when == "call" and isinstance(error, LateError) and Measured(item).excuses(error):
         report.outcome = "skipped"
-        if isinstance(left := getattr(item, "funcargs", {}).get("cluster"), LabCluster):
+        given = getattr(item, "funcargs", {})
+        left = given["database"].cluster if isinstance(given.get("database"), Database) else given.get("cluster")
+        if isinstance(left, LabCluster):
             left.failures_mended = NEVER
     if call.when == "call" and not report.failed and (missed := item.stash.get(UNJUDGED, [])):
         report.outcome = "skipped"

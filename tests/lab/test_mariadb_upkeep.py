@@ -9,13 +9,17 @@ import pytest
 from holdfast.components.gluster.build import PROGRAM
 from lab.cluster import LabCluster, own_cluster
 from lab.credentials import all_replaced
+from lab.engines import GALERA, Database, only
 from lab.measurements import Measured
-from lab.test_galera import mark, marks
 from lab.test_hosts import apply, assert_cleared, name_hosts, start_machines
 from lab.test_patch import patch, set_up, suffix
 from lab.updates import having, publish
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.long,
+    only("galera", reason="`test_people.py`, `test_patch.py` and `test_hosts.py` do the same to PostgreSQL's shop"),
+]
 
 COMMAND_S = 1500.0
 SPEC = """\
@@ -48,6 +52,10 @@ done
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     with own_cluster(tmp_path_factory, "others", SPEC, "well") as made:
         yield set_up(made)
+
+
+def database_of(site: LabCluster) -> Database:
+    return Database(site, GALERA, "holdfast_drill")
 
 
 @contextmanager
@@ -96,14 +104,14 @@ def test_an_update_reaches_the_processes_that_have_the_data(site: LabCluster) ->
         ask = ("pidof", "mariadbd", "glusterfsd")
         return {(host, pid) for host in site.hosts for pid in site.inside(host, *ask).split()}
 
-    new, before, newest = suffix(), servers(), mark(site, "a")
+    new, before, newest = suffix(), servers(), database_of(site).mark("a")
     for package in ("libglusterfs0", "galera-4"):
         publish(site, package, new)
     patch(site, "libglusterfs0", "galera-4")
     site.ready()
     assert having(site, "galera-4", new) == site.hosts
     assert before.isdisjoint(servers())
-    assert marks(site, *site.hosts) == {newest}
+    assert database_of(site).marks() == {newest}
 
 
 def test_a_host_is_exchanged_and_comes_back_for_a_dead_one(site: LabCluster, measured: Measured) -> None:
@@ -118,14 +126,14 @@ def test_a_host_is_exchanged_and_comes_back_for_a_dead_one(site: LabCluster, mea
         apply(site)
         assert_cleared(site, "a")
         site.inside("d", "rm", f"{FOLDER}/deleted")
-        newest = mark(site, "d")
+        newest = database_of(site).mark("d")
         site.power("off", "d")
         name_hosts(site, a=11, b=12, c=13)
         apply(site, "--without", "d")
     measured("uploads, none failed", len(uploads))
     assert uploads
     assert [line for line in uploads if not line.isdigit()] == []
-    assert marks(site, *site.hosts) == {newest}
+    assert database_of(site).marks() == {newest}
     for host in site.hosts:
         missing = set(uploads).difference(site.inside(host, "grep", "-rh", "", COPY).split())
         assert not missing, (host, uploads[-1], [site.inside(each, PROGRAM, "status") for each in site.hosts])

@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from lab.cluster import LabCluster
+from lab.engines import only
 from lab.measurements import Measured
 
 pytestmark = pytest.mark.lab
@@ -43,6 +44,7 @@ def test_a_damaged_store_of_the_dcs_is_put_aside(cluster: LabCluster, measured: 
 
 
 @pytest.mark.long
+@only("postgres", reason="Galera has no slots; `test_database_failover.py` has a member of it copied anew")
 def test_an_import_while_a_replica_is_off_costs_its_slot_and_not_the_disk(
     cluster: LabCluster, measured: Measured
 ) -> None:

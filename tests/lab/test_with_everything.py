@@ -1,7 +1,7 @@
 """MariaDB, a shared folder and backups join the running shop and its PostgreSQL, and nothing acknowledged is lost.
 
 With all of that, an idle cluster keeps one processor busy. So this file is the last to run, adds its layers once, and
-holds no failover to a time limit: `test_galera.py` and `test_shared_folders.py` do that.
+holds no failover to a time limit: `test_database_failover.py` and `test_shared_folders.py` do that.
 """
 
 import json

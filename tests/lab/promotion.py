@@ -1,13 +1,8 @@
-"""PostgreSQL is promoted at once, even where it would go to sleep first, and has a file for what comes next."""
+"""Provokes the moment in which PostgreSQL would go to sleep before its promotion."""
 
 from typing import NamedTuple
 
-import pytest
-
 from lab.cluster import LabCluster
-from lab.measurements import Measured
-
-pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 # What PostgreSQL would sleep for, and what the promotion may take: it starts with a psql, and is woken each 0.1 s.
 RETRY_S = 30
@@ -71,14 +66,3 @@ class Promoted(NamedTuple):
 def provoked(cluster: LabCluster, host: str) -> Promoted:
     slept, took_ms, still, segment = cluster.inside(host, "bash", "-c", PROMOTE, timeout_s=90.0).split()
     return Promoted(slept == "t", int(took_ms) / 1000, still == "t", segment == "t")
-
-
-def test_who_is_promoted_while_it_dials_the_dead_leader_is_woken(cluster: LabCluster, measured: Measured) -> None:
-    host = cluster.leader("postgres")
-    tries = (provoked(cluster, host) for _ in range(TRIES))
-    slept = next((each for each in tries if each.slept), None)
-    assert slept, "PostgreSQL never slept: is the mend still needed?"
-    measured("promoted after its waking (s)", slept.took_s)
-    assert not slept.still_replica
-    assert slept.took_s < PROMOTED_WITHIN_S
-    assert slept.has_segment, "the first commit of the new leader waits for a file"

@@ -1,0 +1,256 @@
+"""What every database engine promises of its backups: under load a table, a copy or everything comes back."""
+
+import shlex
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import pytest
+
+from lab.cluster import LabCluster, spec_of
+from lab.edges import seconds_until
+from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
+from lab.measurements import Measured
+from lab.workloads import Workload, orders, ticks
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+COMMAND_S = 400.0
+ROWS = 1000
+BACKUP = "  backup: {}\n"
+GONE_ON_WITHIN_S, FILLED_WITHIN_S = 30.0, 90.0
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """An engine's lab, its words and its bounds.
+
+    - ``switchovers``: so many lie between the backup and every restore. ``away_s``: without writes in a restore.
+    - ``beside``: the name of a restored table whose own is taken. ``dropped``: how a drop is told.
+    - ``ask_copy``: options of a copy's client, before a question. ``copy_starts_s``: until a copy answers.
+    """
+
+    spec: str
+    database: str
+    clients: Callable[[Database], AbstractContextManager[Workload]]
+    switchovers: int
+    away_s: float
+    beside: str
+    dropped: str
+    ask_copy: tuple[str, ...]
+    copy_starts_s: float
+
+
+SETUPS = {
+    POSTGRES: Setup(
+        spec_of("pback", "10.80.6"),
+        "app",
+        orders,
+        # Each begins a new timeline.
+        switchovers=10,
+        away_s=120.0,
+        beside="restored.{}",
+        dropped="table {} was dropped",
+        ask_copy=("-d", "app", "-XqAtc"),
+        copy_starts_s=0.0,
+    ),
+    GALERA: Setup(
+        f"name: gback\nhosts: {{a: 10.80.7.11, b: 10.80.7.12, c: 10.80.7.13}}\nlayers:\n{BACKUP}"
+        "  database: {engine: galera}\n",
+        "holdfast_drill",
+        ticks,
+        switchovers=1,
+        away_s=60.0,
+        beside="restored_{}",
+        dropped="DROP TABLE {}",
+        ask_copy=("-D", "holdfast_drill", "-BNe"),
+        copy_starts_s=30.0,
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def setup(engine: Engine) -> Setup:
+    return SETUPS[engine]
+
+
+@pytest.fixture(scope="module")
+def lab(request: pytest.FixtureRequest, engine: Engine, setup: Setup) -> Iterator[Database]:
+    """A database with one backup. A file that has no backups gets them while its cluster runs."""
+    with machines_for(request, setup.spec) as cluster:
+        cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+        if BACKUP not in setup.spec:
+            cluster.edit("layers:\n", f"layers:\n{BACKUP}")
+            cluster.spec = cluster.file.read_text()
+            cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+        cluster.holdfast("backup", "run", "-y")
+        switch_over(cluster, setup.switchovers)
+        yield Database(cluster, engine, setup.database)
+
+
+def switch_over(cluster: LabCluster, times: int) -> None:
+    for _ in range(times):
+        cluster.holdfast("switchover", "-y")
+
+
+def make_table(database: Database, name: str) -> None:
+    beside, values = SETUPS[database.engine].beside.format(name), ", ".join(f"({each})" for each in range(ROWS))
+    make = f"CREATE TABLE {name} (id INT PRIMARY KEY); INSERT INTO {name} VALUES {values}"
+    database.sql(f"DROP TABLE IF EXISTS {name}, {beside}; {make}")
+
+
+def rows(database: Database, table: str) -> int:
+    return int(database.sql(f"SELECT count(*) FROM {table}"))
+
+
+def restore(database: Database, *words: str) -> str:
+    """Restore, and return what the command said."""
+    return database.cluster.holdfast("restore", *words, "-y", timeout_s=COMMAND_S).stderr
+
+
+def repositories(cluster: LabCluster) -> dict[str, Any]:
+    return {each["place"]: each for each in cluster.data("backup", "list")["backups"]}
+
+
+def test_new_changes_reach_every_repository(database: Database) -> None:
+    database.cluster.holdfast("plan", "--exit-code")
+    database.mark()
+    database.cluster.holdfast("backup", "check")
+    assert {name: each["gaps"] for name, each in repositories(database.cluster).items()} == {"b": [], "c": []}
+
+
+@only("postgres", reason="it has two of three hosts down at once, and Galera waits for both to come back")
+def test_a_repository_that_was_away_and_a_dead_leader_leave_no_gap(database: Database, measured: Measured) -> None:
+    cluster = database.cluster
+
+    def until(what: str, limit_s: float, *hosts: str) -> None:
+        """Write until all that was committed before now can be restored from these hosts."""
+        begun_s, now = time.monotonic(), time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
+        while True:
+            # A row, and the end of the segment that it is in.
+            database.sql("INSERT INTO seen DEFAULT VALUES; SELECT pg_switch_wal()")
+            found = repositories(cluster)
+            if all((found[host]["restorable_to"] or "") > now and not found[host]["gaps"] for host in hosts):
+                break
+            assert time.monotonic() - begun_s < limit_s, f"{what}: {found}"
+        measured(f"{what} (s)", time.monotonic() - begun_s)
+
+    database.sql("CREATE TABLE IF NOT EXISTS seen (at timestamptz DEFAULT clock_timestamp())")
+    assert cluster.let_in("b", 8432) == {"archive"}
+    if database.leader() != "b":
+        cluster.holdfast("switchover", "--to", "b", "-y")
+    cluster.power("off", "c")
+    until("a dead repository held the other one up for", GONE_ON_WITHIN_S, "b")
+    # What c has missed is on the leader's disk only when that dies, and in the WAL of the replica that follows.
+    cluster.power("off", "b")
+    cluster.power("on", "c")
+    until("the next leader had archived all that was missing after", FILLED_WITHIN_S, "c")
+    cluster.power("on", "b")
+    until("both repositories were whole again after", FILLED_WITHIN_S, "b", "c")
+    cluster.ready()
+
+
+def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Database, setup: Setup) -> None:
+    with setup.clients(database) as clients:
+        clients.go_on()
+        make_table(database, "single")
+        database.sql("DROP TABLE single")
+        for name in ("single", setup.beside.format("single")):
+            restore(database, "--before-drop", "--table", "single")
+            assert rows(database, name) == ROWS
+    clients.assert_nothing_lost()
+
+
+def test_a_copy_beside_the_database_has_a_dropped_table(database: Database, setup: Setup) -> None:
+    def has_all_rows(said: str) -> bool:
+        """Ask the copy, by the line that the command has printed."""
+        line = next(each.strip() for each in said.splitlines() if each.strip().startswith("ssh -t "))
+        strange = ("-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR")
+        argv = ("ssh", *strange, *shlex.split(line)[2:], *setup.ask_copy, shlex.quote("SELECT count(*) FROM copied"))
+        done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=60)
+        print(done.stdout, done.stderr)
+        return done.stdout.strip() == str(ROWS)
+
+    with setup.clients(database) as clients:
+        clients.go_on()
+        make_table(database, "copied")
+        database.sql("DROP TABLE copied")
+        # The second copy takes the place of the first.
+        for _ in range(2):
+            seconds_until(partial(has_all_rows, restore(database, "--before-drop", "--beside")), setup.copy_starts_s)
+    assert not database.has_table("copied")
+    clients.assert_nothing_lost()
+
+
+def test_all_members_go_back_to_before_a_drop_and_forth_again(
+    database: Database, setup: Setup, measured: Measured
+) -> None:
+    """All writes before the drop are there, and none after it. A partial restore in between hides no drop."""
+    cluster = database.cluster
+    for name in ("bystander", "precious"):
+        make_table(database, name)
+    with setup.clients(database) as clients:
+        clients.go_on()
+        switch_over(cluster, setup.switchovers)
+        clients.go_on()
+        leader, before = database.leader(), clients.acknowledged()
+        database.sql("DROP TABLE precious", leader)
+        dropped_s = time.monotonic()
+        clients.go_on()
+        restore(database, "--before-drop", "--table", "bystander")
+        after = clients.acknowledged(after_s=dropped_s)
+        said = restore(database, "--before-drop")
+        clients.go_on()
+        cluster.healthy()
+        assert f"right before {setup.dropped.format('precious')}" in said
+        assert rows(database, "precious") == ROWS
+        given_up = clients.acknowledged() - clients.stored()
+        assert before
+        assert after
+        assert after <= given_up
+        assert not given_up & before
+        away_s = max(clients.pauses_s())
+        measured("nothing could be saved while all members went back (s)", away_s)
+        restore(database, "--undo")
+        cluster.healthy()
+    assert not database.has_table("precious")
+    assert rows(database, setup.beside.format("bystander")) == ROWS
+    assert before | given_up <= clients.stored()
+    with measured.in_time():
+        assert away_s < setup.away_s
+
+
+def test_a_restore_to_a_time_has_all_before_it_and_nothing_after(database: Database, setup: Setup) -> None:
+    with setup.clients(database) as clients:
+        clients.go_on()
+        make_table(database, "prices")
+        # Not every engine knows parts of a second.
+        target = datetime.fromtimestamp(int(time.time()) + 1, UTC)
+        time.sleep(1)
+        database.sql("DELETE FROM prices WHERE id > 1")
+        restore(database, "--to", target.isoformat())
+        database.cluster.healthy()
+    assert rows(database, "prices") == ROWS
+
+
+def test_a_backup_passes_its_restore_test(database: Database) -> None:
+    assert "tables read" in database.cluster.holdfast("backup", "prove", "-y", timeout_s=COMMAND_S).stderr
+
+
+@only("postgres", reason="these are pgBackRest's own faults, and restic, which keeps Galera's backups, has none")
+@pytest.mark.parametrize("fault", ["away", "password", "damage"])
+def test_a_drill_of_the_repository_is_kept(database: Database, fault: str) -> None:
+    database.cluster.holdfast("drill", "run", f"pgbackrest-{fault}", "-y", timeout_s=300)
+
+
+def test_backups_can_be_switched_off(database: Database) -> None:
+    cluster, newest = database.cluster, database.mark()
+    cluster.edit(BACKUP, "")
+    cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+    cluster.ready()
+    assert database.marks() == {newest}
