@@ -29,12 +29,10 @@ from holdfast.model.component import Declaration
 from holdfast.model.contract import Component
 from holdfast.model.errors import Exit
 from holdfast.model.fault import Fault
-from holdfast.model.guarantees import Feature
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.warnings import Code
 from holdfast.views.description.markdown import description
 from holdfast.views.description.subject import Subject
-from sqlkit import ENGINES, guarantees_of
 from test_contract import home
 
 FRESH = "<!-- Written by tests/test_docs.py: `make docs` after a change. -->"
@@ -195,25 +193,6 @@ def components_page() -> str:
     head = ["| component | what it is | kind of layer | offers | needs |", "|---|---|---|---|---|"]
     rows = [_component_row(each) for each in registry().values()]
     return "\n".join(["# Components", "", FRESH, "", _wrapped(intro), "", *head, *rows, ""])
-
-
-def databases_page() -> str:
-    """Return docs/reference/databases.md, from the guarantees of each engine on three hosts."""
-    intro = (
-        "What each database engine guarantees, and what it cannot do. `holdfast check`, `describe` and `restore` "
-        "take their sentences from the same data. See [which to take](../explanation/which-database.md)."
-    )
-    given = [guarantees_of(name) for name in ENGINES]
-    rows = [
-        ("", *(each.engine for each in given)),
-        ("---",) * (1 + len(given)),
-        ("`engine`", *(f"`{name}`" for name in ENGINES)),
-        ("replication, with the default options", *(" ".join(note.text for note in each.notes) for each in given)),
-        ("longest outage of writes when the leader's host dies", *(f"{each.failover_s:g} s" for each in given)),
-        *((of.value, *(f"**No.** {e.lacks[of]}" if of in e.lacks else "yes" for e in given)) for of in Feature),
-    ]
-    table = (f"| {' | '.join(row)} |" for row in rows)
-    return "\n".join(["# Database engines", "", FRESH, "", _wrapped(intro), "", *table, ""])
 
 
 def _component_row(component: Component) -> str:

@@ -13,6 +13,7 @@ import pytest
 import holdfast.components
 import house
 import pages
+from databases_page import databases_page
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
@@ -66,7 +67,7 @@ def test_the_page_of_components_is_fresh() -> None:
 
 
 def test_the_page_of_databases_is_fresh() -> None:
-    must_be_fresh(ROOT / "docs/reference/databases.md", pages.databases_page())
+    must_be_fresh(ROOT / "docs/reference/databases.md", databases_page())
 
 
 def test_the_page_of_faults_is_fresh() -> None:

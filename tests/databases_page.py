@@ -1,0 +1,29 @@
+"""The generated page that sets the guarantees of the database engines side by side."""
+
+from holdfast.model.guarantees import Feature, Guarantees
+from pages import FRESH
+from sqlkit import ENGINES, guarantees_of
+
+INTRO = """\
+What each database engine guarantees, and what it cannot do. `holdfast check`, `describe` and `restore` take their
+sentences from the same data. See also [which one to take](../explanation/which-database.md)."""
+
+
+def databases_page() -> str:
+    """Return docs/reference/databases.md, for three hosts and the default options."""
+    given = [guarantees_of(name) for name in ENGINES]
+    rows = [
+        ("", *(each.engine for each in given)),
+        ("---",) * (1 + len(given)),
+        ("`engine`", *(f"`{name}`" for name in ENGINES)),
+        ("replication, with the default options", *(" ".join(note.text for note in each.notes) for each in given)),
+        ("longest outage of writes when the leader's host dies", *(f"{each.failover_s:g} s" for each in given)),
+        *((feature.value, *(_cell(each, feature) for each in given)) for feature in Feature),
+    ]
+    return "\n".join(
+        ["# Database engines", "", FRESH, "", INTRO, "", *(f"| {' | '.join(row)} |" for row in rows), ""]
+    )
+
+
+def _cell(given: Guarantees, feature: Feature) -> str:
+    return f"**No.** {given.lacks[feature]}" if feature in given.lacks else "yes"
