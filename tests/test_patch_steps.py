@@ -93,10 +93,12 @@ def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypa
     monkeypatch.setattr(queries, "TLS", certified(tmp_path))
     server = peers.Server(tmp_path, lambda link: queries._reply(host.facts, link), 30)
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = Thread(target=lambda: [server.answer(listener.accept()[0]) for _ in range(2)], daemon=True)
-        thread.start()
+        threads = [Thread(target=lambda: server.answer(listener.accept()[0]), daemon=True) for _ in range(2)]
+        for thread in threads:
+            thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])
         assert queries.health(other).members == queries.health(host.facts).members != []
         with pytest.raises(Failed, match="a: it does not know this question"):
             queries.ask(queries.Progress, other, "a", "lock")
-        thread.join()
+        for thread in threads:
+            thread.join()

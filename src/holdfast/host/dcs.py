@@ -8,6 +8,7 @@ import http.client
 import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable
+from contextlib import closing
 from typing import Any
 
 from holdfast.host.peers import TROUBLE, ask, connect
@@ -21,11 +22,8 @@ class DcsError(Exception):
 
 def ask_once(endpoint: str, path: str, body: Data, context: ssl.SSLContext, timeout_s: float) -> Any:
     """Ask one member by a connection of its own. Raises what `TROUBLE` holds."""
-    connection = connect(endpoint, context, timeout_s)
-    try:
+    with closing(connect(endpoint, context, timeout_s)) as connection:
         return ask(connection, "POST", path, body)
-    finally:
-        connection.close()
 
 
 class Gateway:

@@ -11,7 +11,7 @@ import ssl
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -79,11 +79,8 @@ def ask(connection: http.client.HTTPConnection, method: str, path: str, body: di
 
 def get(kind: type[T], endpoint: str, path: str, context: ssl.SSLContext, timeout_s: float) -> T:
     """Return the record that host:port serves at a path. Raises one of `TROUBLE`."""
-    connection = connect(endpoint, context, timeout_s)
-    try:
+    with closing(connect(endpoint, context, timeout_s)) as connection:
         return records.load(kind, ask(connection, "GET", path))
-    finally:
-        connection.close()
 
 
 def ask_all(names: Iterable[str], question: Callable[[str], T]) -> tuple[dict[str, T], dict[str, str]]:

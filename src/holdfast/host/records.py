@@ -57,7 +57,7 @@ def read_or(kind: type[T], path: Path, default: T) -> T:
 def dump(value: object) -> Any:
     """Return a value as JSON data; the inverse of `load`."""
     if dataclasses.is_dataclass(value) or hasattr(value, "_fields"):
-        return {name: dump(getattr(value, name)) for name in _fields(type(value))}
+        return {name: dump(getattr(value, name)) for name in _fields(cast(type, type(value)))}
     if isinstance(value, Mapping):
         return {key: dump(each) for key, each in value.items()}
     if isinstance(value, list | tuple | frozenset):

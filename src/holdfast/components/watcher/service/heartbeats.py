@@ -7,7 +7,7 @@ import ssl
 import threading
 import time
 
-from holdfast.host.peers import ask, connect
+from holdfast.host import peers
 
 from .settings import Settings
 
@@ -208,14 +208,11 @@ def question_database(heartbeats: Heartbeats, settings: Settings, context: ssl.S
 
 
 def _answers(url: str, path: str, context: ssl.SSLContext) -> bool:
-    connection = connect(url, context, ASK_S)
     try:
-        ask(connection, "GET", path)
+        peers.get(object, url, path, context, ASK_S)
     except ValueError:
         # A bad status or body is an answer, too.
         return True
     except (OSError, http.client.HTTPException):
         return False
-    finally:
-        connection.close()
     return True

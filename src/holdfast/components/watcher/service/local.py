@@ -3,6 +3,7 @@
 import http.client
 import ssl
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from typing import Any
 
 from holdfast.host.peers import ask, connect
@@ -35,8 +36,5 @@ class Local:
 
     def api(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
         """Ask the database's API of this host. Raises one of `peers.TROUBLE`."""
-        line = self.line()
-        try:
+        with closing(self.line()) as line:
             return ask(line, method, path, body)
-        finally:
-            line.close()
