@@ -3,18 +3,21 @@
 import json
 import sys
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service import maintenance, partial_restore, restore, sessions
+from holdfast.components.postgres.readings import read_postgres
+from holdfast.components.postgres.service import maintenance, partial_restore, restore, sessions, start
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.service.recovery import ENDED_TOO_EARLY, Recovery
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed, TimedOut
+from holdfast.model.probes import Output
 from sqlkit import Keys, facts
 
 NOTE = RestoreNote("latest", ("latest",), host="b", former="a", before=4)
@@ -133,6 +136,25 @@ def test_a_member_that_does_not_stop_is_not_called_archived(own: Facts, monkeypa
     with pytest.raises(TimedOut, match="this member to stop"):
         restore.hold(own, dcs, NOTE)
     assert (dcs.pending_restore(), own.archived.exists()) == (NOTE, False)
+
+
+@pytest.mark.parametrize(("waiting", "fact"), [(False, "all WAL"), (True, "not all WAL")])
+def test_a_held_leader_claims_all_wal_only_if_none_waits_for_the_archive(
+    own: Facts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, waiting: bool, fact: str
+) -> None:
+    for name in ("global/pg_control", f"pg_wal/archive_status/0007.{'ready' if waiting else 'done'}"):
+        Path(own.data, name).parent.mkdir(parents=True)
+        Path(own.data, name).touch()
+    command(tmp_path / "bin/pg_controldata", "echo 'Database cluster state: shut down'")
+    dcs = Keys({})
+    monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", start.may_start(own, dcs)))
+    monkeypatch.setattr(restore, "stop_server", lambda _: None)
+    monkeypatch.setattr(restore, "recovery", lambda _: Recovery(f"{tmp_path}/bin", Path(own.data), tmp_path, ""))
+    monkeypatch.setattr(Recovery, "_server", lambda _: nullcontext(True))
+    restore.hold(own, dcs, NOTE)
+    assert not start.may_start(own, dcs)
+    found = read_postgres(Output(0, Path(own.held).read_text()))
+    assert (found.facts["archived"], "no repository has taken 0007" in found.reason) == (fact, waiting)
 
 
 def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own: Facts) -> None:

@@ -18,7 +18,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
-        return _held(answers[0]["held"], bool(answers[0].get("archived")))
+        return _held(answers[0])
     if not answers or "state" not in answers[0]:
         return Reading(State.DOWN, reason=_silence(output))
     own, cluster = (*answers, {})[:2]
@@ -36,12 +36,16 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
     )
 
 
-def _held(note: Mapping[str, Any], archived: bool) -> Reading:
+def _held(answer: Mapping[str, Any]) -> Reading:
     """Say for what a member waits that has stopped for a restore."""
+    note, why = answer["held"], answer.get("unarchived")
     until = f"{note['leads']} leads" if note["leads"] else f"the database is restored on {note['host']}"
     remedy = "if the restore was interrupted: holdfast restore resumes it, also with another --to; --undo cancels it"
-    facts = {"held": note["host"]} | ({"archived": "all WAL"} if archived else {})
-    return Reading(State.DOWN, reason=f"stopped until {until}", facts=facts, remedy=remedy)
+    # The restore goes on once archiving was tried, whatever came of it: the data may be what is damaged.
+    archived = {"archived": "not all WAL" if why else "all WAL"} if answer.get("archived") else {}
+    facts = {"held": note["host"]} | archived
+    lacking = f"; its last WAL is not archived: {why}" if why else ""
+    return Reading(State.DOWN, reason=f"stopped until {until}{lacking}", facts=facts, remedy=remedy)
 
 
 def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str) -> str:

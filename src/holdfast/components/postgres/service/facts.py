@@ -47,7 +47,7 @@ class Facts:
 
     @property
     def archived(self) -> Path:
-        """A file that exists while this member is held, once all its WAL is in the archive."""
+        """A file of a held member that has tried to archive its last WAL: empty, or it says why that failed."""
         return Path(self.held).with_suffix(".archived")
 
 

@@ -72,6 +72,8 @@ class Recovery:
             with self._server() as is_up:
                 if not is_up:
                     raise Failed(f"crash recovery has failed: {why_it_ended(self._log())}")
+        if left := list(self.data.glob("pg_wal/archive_status/*.ready")):
+            raise Failed(f"no repository has taken {min(left).stem} and the WAL after it")
 
     def _replay(self, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server gave up."""

@@ -81,7 +81,9 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     except Failed as error:
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
-    files.replace(facts.archived, "")
+        files.replace(facts.archived, str(error))
+    else:
+        files.replace(facts.archived, "")
 
 
 def recovery(facts: Facts) -> Recovery:

@@ -86,7 +86,11 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
         note = dcs.pending_restore()
         if note and note.holds_back(facts.name, dcs.leader()):
             # For the probe, which says why this member waits.
-            files.replace(Path(facts.held), json.dumps({"held": note.as_data(), "archived": facts.archived.exists()}))
+            tried = facts.archived.exists()
+            why = facts.archived.read_text() if tried else ""
+            files.replace(
+                Path(facts.held), json.dumps({"held": note.as_data(), "archived": tried, "unarchived": why})
+            )
             return False
         if note and note.leads != facts.name:
             # The restored member leads: from now on nobody waits, even after a failover.
