@@ -22,10 +22,9 @@ from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import cluster_state, progress, repository, restoring
 from holdfast.components.restic.service import settings as restic_settings
 from holdfast.components.restic.service.backups import back_up
-from holdfast.components.restic.state import STATE
 from holdfast.host import records
 from holdfast.host.errors import Failed
-from holdfast.model.backup import FETCHED_IN
+from holdfast.model.backup import FETCHED_IN, STATE
 from holdfast.model.backup_status import STATE_LAG_S
 from holdfast.model.member import Member
 from holdfast.model.parts import Step, put_values

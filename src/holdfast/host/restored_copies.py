@@ -79,15 +79,10 @@ class RestoredCopy:
     @contextmanager
     def opening(self, backup_bytes: int, unit: str, server: Sequence[str], *properties: str) -> Iterator[Path]:
         """Yield the folder as `restoring` does; then run ``server`` in a unit that removes the copy when it ends."""
-        self.close(unit)
+        commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
         with self.restoring(backup_bytes) as folder:
             yield folder
             end = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
             options = (f"--property={each}" for each in (*LIMITS, *end, *properties))
             run("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, *server)
         print("the copy runs")
-
-    def close(self, unit: str) -> None:
-        """Stop the unit of an open copy, if there is one, and remove the copy."""
-        commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
-        self.remove()

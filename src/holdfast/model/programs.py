@@ -27,13 +27,14 @@ PYTHONPATH={library} exec /usr/bin/python3 -P -B -m {start}"$@"
 
 
 def package(
-    component: str, name: str, modules: Iterable[str], unit: str = "", effect: Effect = Effect.NONE
+    component: str, name: str, modules: Iterable[str] = (), unit: str = "", effect: Effect = Effect.NONE
 ) -> tuple[Part, ...]:
     """Return the modules of a component's ``service/`` as a package that Python finds below `LIBRARY`.
 
-    ``unit`` and ``effect``: as in a `File`.
+    ``modules``: by default all. ``unit`` and ``effect``: as in a `File`.
     """
     folder = f"{LIBRARY}/{name}"
+    modules = modules or ("__init__", *(each.rpartition(".")[2] for each in submodules(f"{component}.service")))
     files = (File(f"{folder}/{each}.py", program(component, each), unit=unit, effect=effect) for each in modules)
     return (Directory(folder), *files)
 

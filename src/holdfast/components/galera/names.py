@@ -23,7 +23,7 @@ FACTS = "/etc/holdfast/galera.json"
 STARTING = "/run/mysqld/starting.json"
 LEAVING = "/run/mysqld/leaving.json"
 SEEN_FOLDER = "galera"
-# What makes backups, and hands over the log between them. Their note belongs to root, as the store does.
+# What makes backups, and archives the binlog between them. Their record belongs to root, as the store does.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"
 PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
 # What gives a database without data those of its backups; `service/facts.py` says what the files mean.

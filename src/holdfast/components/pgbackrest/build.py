@@ -28,18 +28,6 @@ TLS = f"{FOLDER}/tls"
 DATABASES, OWN = f"{FOLDER}/pgbackrest.conf", f"{FOLDER}/repository.conf"
 PUSH, FETCH, PROGRAM = f"{LIBRARY}/pgbackrest-push", f"{LIBRARY}/pgbackrest-fetch", f"{LIBRARY}/pgbackrest-tool"
 PACKAGE = "pgbackrest_tool"
-MODULES = (
-    "__init__",
-    "__main__",
-    "backups",
-    "cluster_state",
-    "engine",
-    "listing",
-    "restore_test",
-    "restored_copy",
-    "restoring",
-    "wal",
-)
 # By database, what copies it beside production.
 COPIED = f"{FOLDER}/copies.json"
 PROOF_UNIT, PROOF_TIMER = "pgbackrest-proof.service", "pgbackrest-proof.timer"
@@ -86,7 +74,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificates(context.host.name, user),
         *_configuration(context, databases, user),
         launcher("pgbackrest-tool", f"{PACKAGE} "),
-        *package(__package__, PACKAGE, MODULES),
+        *package(__package__, PACKAGE),
         *_units(context, user),
         *_restore_tests(context, databases, user),
     )

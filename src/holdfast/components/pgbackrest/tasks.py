@@ -14,16 +14,12 @@ from holdfast.model.task import Task
 
 def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     """Make a full backup into every repository."""
-    return tuple(task for context in contexts if (task := _back_up(context, asked)))
-
-
-def _back_up(context: Context, asked: datetime) -> Task | None:
-    """Make a full backup into the repositories that this host serves, if there are any."""
-    own = served(context.spec, context.layer, context.host.name)
-    if not own or not context.bound(WalTerms):
-        return None
-    what = f"full backup of every database to {' and '.join(each.place for each in own)}"
-    return backup_task(context.member, (PROGRAM, "run"), what, "it is copied from a replica when there is one", asked)
+    tasks, why = [], "it is copied from a replica when there is one"
+    for context in contexts:
+        if (own := served(context.spec, context.layer, context.host.name)) and context.bound(WalTerms):
+            what = f"full backup of every database to {' and '.join(each.place for each in own)}"
+            tasks.append(backup_task(context.member, (PROGRAM, "run"), what, why, asked))
+    return tuple(tasks)
 
 
 def prove(context: Context, asked: datetime) -> Task | None:

@@ -22,19 +22,6 @@ PORT, INNER_PORT = 8433, 8434
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
-MODULES = (
-    "__init__",
-    "__main__",
-    "backups",
-    "cluster_state",
-    "progress",
-    "repair",
-    "repository",
-    "restoring",
-    "retention",
-    "settings",
-    "streams",
-)
 KEY = "backup/files"
 KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
@@ -82,7 +69,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(part for each in every for part in _storage(each)),
         _settings(context, every),
         launcher("restic-files", f"{PACKAGE} "),
-        *package(__package__, PACKAGE, MODULES),
+        *package(__package__, PACKAGE),
         *(_server(context) if keeps else ()),
         *_units(TIMER, UPKEEP, CHECK),
         *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),

@@ -5,7 +5,7 @@ from functools import partial
 from holdfast.components.restic.build import STATE_UNIT, UPKEEP
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.spec import owners, storages
-from holdfast.components.restic.state import STATE
+from holdfast.model.backup import STATE
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 

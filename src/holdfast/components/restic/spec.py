@@ -26,7 +26,7 @@ def sources(spec: Spec) -> tuple[str, ...]:
 
 
 def looked_after(context: Context) -> tuple[Repository, ...]:
-    """Return the repositories that a member makes, thins out and checks."""
+    """Return the repositories that a member initialises, prunes and verifies."""
     return served(context.spec, context.layer, context.host.name, sources(context.spec))
 
 

@@ -1,14 +1,14 @@
 """The cluster's own state in a storage elsewhere, for the day when no server is left."""
 
 from holdfast.components.restic.storage import way_to
-from holdfast.model.backup import FETCHED_IN, StateCopy
+from holdfast.model.backup import FETCHED_IN, STATE, StateCopy
 from holdfast.model.parts import value
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.storage import Elsewhere, Repository, repositories
 from holdfast.model.templates import render
 
-# What its repository is called, beside that of the backups; and where servers keep it.
-SEALED, STATE = "sealed", "/var/lib/holdfast/state"
+# What its repository is called, beside that of the backups.
+SEALED = "sealed"
 
 
 def state_copies(spec: Spec, layer: Layer) -> tuple[StateCopy, ...]:

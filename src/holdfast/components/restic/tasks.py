@@ -12,16 +12,13 @@ from holdfast.model.task import Task
 
 def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     """Save the files of applications now, on every host that has some."""
-    return tuple(task for context in contexts if (task := _back_up(context, asked)))
-
-
-def _back_up(context: Context, asked: datetime) -> Task | None:
-    names = owners(context.spec, context.host.name)
-    if not names:
-        return None
-    places = " and ".join(each.place for each in repositories(context.spec, context.layer))
-    what = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
-    return backup_task(context.member, (PROGRAM, "run"), what, "only what is new travels", asked)
+    tasks = []
+    for context in contexts:
+        if names := owners(context.spec, context.host.name):
+            places = " and ".join(each.place for each in repositories(context.spec, context.layer))
+            what = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
+            tasks.append(backup_task(context.member, (PROGRAM, "run"), what, "only what is new travels", asked))
+    return tuple(tasks)
 
 
 def bring_back(context: Context, layer: str, wanted: str, missing: bool, asked: datetime) -> Task | None:

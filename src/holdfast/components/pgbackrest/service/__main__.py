@@ -6,7 +6,6 @@ pgbackrest-tool has-backup DATA_DIRECTORY    yes or no; fails while nobody can k
 pgbackrest-tool prove             a restore test of each database that this host does not lead
 pgbackrest-tool prove-now         the same, within the limits of the weekly unit; prints the results
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   a copy for people to look into
-pgbackrest-tool close DATABASE    remove that copy
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
                                   running database; the words are those of its own program
 pgbackrest-tool run               a full backup into the repository of this host, now
@@ -27,24 +26,24 @@ from .backups import back_up_now, upkeep
 from .engine import FOLDER
 from .listing import list_repositories
 from .restore_test import UNIT, results, run_restore_tests
-from .restored_copy import close_copy, open_copy, partial_restore
+from .restored_copy import open_copy, partial_restore
 from .restoring import is_backed_up, restore
 from .wal import refill
 
-# They start and stop units.
-AS_ROOT = ("prove-now", "open", "close", "give")
+# They start and stop units. All others run as the user of the databases and repositories.
+AS_ROOT = ("prove-now", "open", "give")
 
 
 def main() -> None:
     """Do what the words ask for; what fails is said in one sentence."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="verb", required=True)
-    verbs.add_parser("run")
+    for name in ("run", "refill", "prove", "prove-now"):
+        verbs.add_parser(name)
     verbs.add_parser("list").add_argument("--try", action="store_true", dest="thorough")
     timed = verbs.add_parser("upkeep")
     timed.add_argument("schedule")
     timed.add_argument("term", nargs="?", default="")
-    verbs.add_parser("refill")
     restoring = verbs.add_parser("restore")
     restoring.add_argument("data")
     restoring.add_argument("what", choices=("latest", "immediate", "time", "xid", "lsn"))
@@ -53,18 +52,16 @@ def main() -> None:
     restoring.add_argument("--timeline", type=int)
     restoring.add_argument("--database", default="", help="whose backup, when the folder is not its own")
     verbs.add_parser("has-backup").add_argument("data")
-    verbs.add_parser("prove")
-    verbs.add_parser("prove-now")
     opening, partial = verbs.add_parser("open"), verbs.add_parser("give")
     for verb in (opening, partial):
         verb.add_argument("database")
         verb.add_argument("wanted", nargs="+")
         verb.add_argument("--timeline")
     partial.add_argument("--part", nargs="+", required=True)
-    verbs.add_parser("close").add_argument("database")
     given = parser.parse_args()
     if given.verb not in AS_ROOT:
-        become_owner()
+        commands.become((FOLDER / "tls").owner())
+        os.chdir("/")
     try:
         if given.verb == "restore":
             restore(given.data, given.what, given.target, given.repo, given.database, given.timeline)
@@ -80,8 +77,6 @@ def main() -> None:
                 open_copy(given.database, wanted)
             else:
                 partial_restore(given.database, wanted, tuple(given.part))
-        elif given.verb == "close":
-            close_copy(given.database)
         elif given.verb == "refill":
             refill()
         elif given.verb == "run":
@@ -92,12 +87,6 @@ def main() -> None:
             print(records.text(list_repositories(given.thorough)))
     except Failed as error:
         sys.exit(str(error))
-
-
-def become_owner() -> None:
-    """Go on as the user whom databases and repositories belong to."""
-    commands.become((FOLDER / "tls").owner())
-    os.chdir("/")
 
 
 if __name__ == "__main__":

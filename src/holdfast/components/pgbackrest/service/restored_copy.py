@@ -58,18 +58,8 @@ def open_copy(stanza: str, target: tuple[str, ...]) -> None:
     copy = copy_of(stanza, "copy")
     server = (databases()[stanza].program, "start", str(copy.folder))
     properties = ("Type=forking", "TimeoutStartSec=infinity", "KillSignal=SIGINT")
-    with copy.opening(backup_bytes(stanza), unit_of(stanza), server, *properties) as folder:
+    with copy.opening(backup_bytes(stanza), f"pgbackrest-copy-{stanza}.service", server, *properties) as folder:
         restore_into(folder, stanza, *target)
-
-
-def close_copy(stanza: str) -> None:
-    """Stop and remove the open copy, if there is one. Raises Failed."""
-    copy_of(stanza, "copy").close(unit_of(stanza))
-
-
-def unit_of(stanza: str) -> str:
-    """Return the unit of an open copy."""
-    return f"pgbackrest-copy-{stanza}.service"
 
 
 def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...]) -> None:
