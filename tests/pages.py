@@ -364,9 +364,9 @@ def warnings_page() -> str:
         "A warning tells of something that will go wrong unless somebody acts; the member is still healthy. Its text "
         "may change between versions, its code does not. Scripts find the codes in `holdfast status --json`, as the "
         "keys of each member's `warnings`. With a `metrics` layer they are the label `code` of "
-        "`holdfast_member_warning`, and of the [alert](alerts.md) `MemberWarns`."
+        "`holdfast_member_warning`, and of the [alert](alerts.md) `MemberWarning`."
     )
-    alerts = {code: OWN_ALERTS.get(code, "MemberWarns") for code in Code}
+    alerts = {code: OWN_ALERTS.get(code, "MemberWarning") for code in Code}
     rows = (f"| `{code.name}` | {code.value} | {f'`{name}`' if name else 'none'} |" for code, name in alerts.items())
     table = ["| code | meaning | alert |", "|---|---|---|", *rows]
     return "\n".join(["# Warnings", "", FRESH, "", _wrapped(text), "", *table]) + "\n"

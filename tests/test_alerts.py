@@ -94,7 +94,12 @@ def test_readers_need_nothing_that_is_not_on_a_server() -> None:
         ours = [line for line in path.read_text().splitlines() if line.startswith("from holdfast")]
         needed = {re.sub(r"from holdfast\.model(?:\.| import )(\w+).*", r"\1", line) for line in ours}
         sources = "".join(each.read_text() for each in path.parent.glob("*.py"))
-        assert needed <= {"probes", "warnings", *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources)}, path
+        assert needed <= {
+            "probes",
+            "thresholds",
+            "warnings",
+            *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources),
+        }, path
 
 
 def test_what_a_member_says_is_one_line_of_metrics() -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from holdfast.audit import access, packages, ports
 from holdfast.audit.facts import Facts, read_facts
-from holdfast.audit.lists import EXPLOITED, HOLES, Lists
+from holdfast.audit.lists import EXPLOITED, TRACKER_FILE, Lists
 from holdfast.audit.result import SERVERS, Audit, AuditFinding, Check, Severity, Unknown, compared, ranked
-from holdfast.audit.tracker import Hole, read_exploited, read_holes
+from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.audit.versions import order_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
@@ -45,9 +45,9 @@ ANSWER: dict[str, Any] = {
     "updates": [],
     "debians": ["libssl3t64", "hello"],
 }
-# The form that the tracker gives to debsecan: holes, sources, and what is built from them.
+# The form that the tracker gives to debsecan: vulnerabilities, sources, and what is built from them.
 TRACKER = """VERSION 1
-CVE-2026-1,,a hole, with a comma
+CVE-2026-1,,a vulnerability, with a comma
 CVE-2026-2,,a local one
 CVE-2026-3,,nobody mends it
 
@@ -64,7 +64,7 @@ def packed(text: str) -> bytes:
     return zlib.compress(text.encode())
 
 
-LISTS = Lists(read_holes(packed(TRACKER)), frozenset(), {HOLES: NOW, EXPLOITED: NOW})
+LISTS = Lists(read_vulnerabilities(packed(TRACKER)), frozenset(), {TRACKER_FILE: NOW, EXPLOITED: NOW})
 
 
 @pytest.fixture(scope="module")
@@ -96,22 +96,22 @@ def test_versions_have_debians_order(lower: str, higher: str) -> None:
     assert order_of("1.0") == order_of("1.0-0") == order_of("1.00")
 
 
-def test_a_hole_is_there_until_a_version_of_its_own_release_mends_it() -> None:
-    hole = LISTS.holes["openssl"][0]
+def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() -> None:
+    vulnerability = LISTS.vulnerabilities["openssl"][0]
     versions = ("3.5.4-1~deb13u1", "3.5.4-1~deb13u2", "3.5.4-1~deb13u3", "3.0.18-1~deb12u1", "3.5.3-1", "3.5.5-1")
-    assert [hole.is_in(each) for each in versions] == [True, False, False, False, True, False]
-    assert LISTS.holes["hello"] == (Hole("CVE-2026-3", "", (), remote=False, mended=False),)
+    assert [vulnerability.affects(each) for each in versions] == [True, False, False, False, True, False]
+    assert LISTS.vulnerabilities["hello"] == (Vulnerability("CVE-2026-3", "", (), remote=False, has_update=False),)
 
 
 @pytest.mark.parametrize("data", [b"", b"<html>", zlib.compress(b"VERSION 2\n"), zlib.compress(b"VERSION 1\n\n\n")])
-def test_what_is_no_list_of_holes_is_refused(data: bytes) -> None:
+def test_what_is_no_list_of_vulnerabilities_is_refused(data: bytes) -> None:
     with pytest.raises(ValueError, match="it "):
-        read_holes(data)
+        read_vulnerabilities(data)
     with pytest.raises(ValueError, match="no such catalogue"):
         read_exploited(data or b'{"vulnerabilities": 3}')
 
 
-def test_an_old_package_is_found_by_its_holes() -> None:
+def test_an_old_package_is_found_by_its_vulnerabilities() -> None:
     found = list(packages.judge("a", facts(), LISTS))
     assert [(each.subject, each.severity) for each in found] == [("openssl", Severity.HIGH)]
     assert "CVE-2026-1, CVE-2026-2" in found[0].evidence
@@ -140,14 +140,14 @@ def test_a_package_from_elsewhere_is_found() -> None:
 
 
 def test_what_was_not_fetched_is_unknown_since_its_day() -> None:
-    old = replace(LISTS, of={HOLES: NOW - timedelta(days=9)}, why={HOLES: "no way"})
+    old = replace(LISTS, of={TRACKER_FILE: NOW - timedelta(days=9)}, why={TRACKER_FILE: "no way"})
     said = packages.checks({"a": facts(lists_s=0.0, debians=[])}, old, NOW)
     unknown = [each.why for each in said if isinstance(each, Unknown)]
-    assert unknown[0] == "which holes are known: unknown since 2026-12-15 (no way)"
-    assert unknown[1] == "which holes attackers use: unknown"
+    assert unknown[0] == "the list of vulnerabilities: unknown since 2026-12-15 (no way)"
+    assert unknown[1] == "the list of exploited ones: unknown"
     assert [why.partition(" (")[0] for why in unknown[2:]] == [
-        "which updates there are: unknown",
-        "where packages come from: unknown",
+        "available updates: unknown",
+        "origins of packages: unknown",
     ]
 
 
@@ -232,6 +232,12 @@ def test_changes_since_the_last_audit_are_told() -> None:
     silent = compared(an_audit(unknown=(Unknown(SERVERS, "off", ("a",)),)), former)
     assert silent.gone == (replace(other, hosts=("b",)),), "of a server that is silent nobody can say that"
     assert compared(an_audit(FINDING), {}).former == ""
+
+
+def test_findings_of_an_audit_that_said_holes_are_neither_new_nor_gone() -> None:
+    former = an_audit(replace(FINDING, check="known holes")).as_json()
+    now = compared(an_audit(replace(FINDING, check=packages.VULNERABILITIES)), former)
+    assert (now.new, now.gone) == ((), ())
 
 
 def test_an_answer_that_is_none_is_refused() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from clikit import Desk, a_shop
 from holdfast.audit import ports, tls
-from holdfast.audit.lists import EXPLOITED, HOLES
+from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
 from holdfast.model.errors import Exit
 from holdfast.runner.onhost.connect import REFUSED, Target
 from holdfast.wire.base import NotSentError
@@ -31,15 +31,15 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         raise NotSentError("no route")
 
     monkeypatch.setattr(ports, "tried", nobody)
-    monkeypatch.setattr(tls, "greet_all", lambda *_: ())
+    monkeypatch.setattr(tls, "handshake_all", lambda *_: ())
     monkeypatch.setattr("holdfast.wire.http.HttpDoor.ask", no_internet)
     return made
 
 
 def carried(folder: Path) -> str:
-    """A folder with lists of holes."""
+    """A folder with lists of vulnerabilities."""
     folder.mkdir()
-    (folder / HOLES).write_bytes(packed(TRACKER))
+    (folder / TRACKER_FILE).write_bytes(packed(TRACKER))
     (folder / EXPLOITED).write_text('{"vulnerabilities": []}')
     return str(folder)
 
@@ -66,14 +66,14 @@ def test_what_cannot_be_known_is_told(desk: Desk) -> None:
         desk.machines[host].tells["audit"] = ANSWER | {"lists_s": 4e9, "packages": [], "debians": []}
     code, printed, _ = desk.holdfast("audit")
     assert code == Exit.UNKNOWN
-    assert "which holes are known: unknown (https://security-tracker.debian.org: no route)" in printed
+    assert "the list of vulnerabilities: unknown (https://security-tracker.debian.org: no route)" in printed
     assert "b: b (10.77.0.12): no answer on port 22" in printed
     # A list that was fetched once is better than none, and says of when it is.
     kept = desk.folder / ".holdfast" / "lists"
     shutil.rmtree(kept)
     carried(kept)
-    os.utime(kept / HOLES, (NOW.timestamp() - 1e7,) * 2)
-    assert "which holes are known: unknown since 2026-08-31" in desk.holdfast("audit")[1]
+    os.utime(kept / TRACKER_FILE, (NOW.timestamp() - 1e7,) * 2)
+    assert "the list of vulnerabilities: unknown since 2026-08-31" in desk.holdfast("audit")[1]
 
 
 def test_a_server_that_talks_nonsense_is_unknown(desk: Desk) -> None:

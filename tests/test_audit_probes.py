@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.audit import ports, tls
 from holdfast.audit.result import Severity, Unknown
-from holdfast.audit.tls import SOON, Door, greet_all, judge
+from holdfast.audit.tls import SOON, Endpoint, handshake_all, judge
 from holdfast.runner.onhost import audit
 from holdfast.runner.onhost.connect import OPEN, REFUSED, tried
 
@@ -102,18 +102,20 @@ def test_the_edge_is_seen_as_visitors_see_it(old: bool, tmp_path: Path) -> None:
     made = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "60", *named)
     subprocess.run((*made, "-keyout", str(key), "-out", str(certificate)), check=True, capture_output=True)
     with a_server(certificate, key, ssl.TLSVersion.TLSv1 if old else ssl.TLSVersion.TLSv1_2) as port:
-        greetings = greet_all([Door("a", "127.0.0.1", port, "localhost")], certificate)
+        handshakes = handshake_all([Endpoint("a", "127.0.0.1", port, "localhost")], certificate)
     now = datetime.now(UTC)
-    found = {each.subject.partition(" ")[0]: each.severity for each in judge(greetings, now)}
+    found = {each.subject.partition(" ")[0]: each.severity for each in judge(handshakes, now)}
     assert found == {"chain": Severity.LOW} | ({"versions": Severity.MEDIUM} if old else {})
     for later, severity in ((timedelta(days=61) - SOON, Severity.MEDIUM), (timedelta(days=61), Severity.HIGH)):
-        assert next(iter(judge(greetings, now + later))).severity is severity
+        assert next(iter(judge(handshakes, now + later))).severity is severity
 
 
 def test_what_could_not_be_tried_is_unknown(tmp_path: Path) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        greetings = greet_all([Door("a", "127.0.0.1", closed.getsockname()[1], "localhost")], tmp_path / "none")
-    said = [*tls.checks(greetings), *ports.checks(ports.Tried({"": ()}, {}), {"b": "timed out"})]
+        handshakes = handshake_all(
+            [Endpoint("a", "127.0.0.1", closed.getsockname()[1], "localhost")], tmp_path / "none"
+        )
+    said = [*tls.checks(handshakes), *ports.checks(ports.Tried({"": ()}, {}), {"b": "timed out"})]
     unknown = [(each.check, each.hosts) for each in said if isinstance(each, Unknown)]
     assert unknown == [(tls.NAME, ("a",)), (ports.NAME, ("b",))]

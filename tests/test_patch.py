@@ -126,6 +126,10 @@ def test_status_says_what_is_open_and_that_old_lists_tell_nothing() -> None:
     holes = {"openssl": {"exploited": ["CVE-1"], "remote": [], "as_of": "2026-12-01"}}
     found = {"fetched_s": 6 * DAY_S, "since_s": {"libssl3t64": 0, "tzdata": DAY_S}, "holes": holes}
     reading = read_patching(Output(0, f"{9 * DAY_S}\nopen.json:{json.dumps(found)}\n"))
-    assert (reading.state, reading.facts["days unpatched"], reading.facts["exploited holes"]) == (State.OK, "9", "1")
+    assert (reading.state, reading.facts["days unpatched"], reading.facts["exploited vulnerabilities"]) == (
+        State.OK,
+        "9",
+        "1",
+    )
     for words in ("are 3 days old", "pending for 9 days", "exploited, as of 2026-12-01: CVE-1 in openssl"):
         assert words in reading.warning

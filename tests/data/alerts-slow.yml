@@ -7,20 +7,20 @@ tests:
       - {series: 'holdfast_member_fact{fact="outdated services",member="base",vital="true",job="host",host="a"}', values: 0x3 2x200}
       - {series: 'holdfast_member_fact{fact="outdated services",member="base",vital="true",job="host",host="b"}', values: 2x100 0x3 1x100}
     alert_rule_test:
-      - alertname: UpdatesNotInForce
+      - alertname: RestartOverdue
         eval_time: 160h
-      - alertname: UpdatesNotInForce
+      - alertname: RestartOverdue
         eval_time: 180h
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", fact: outdated services, member: base, vital: "true", job: host, host: a}
             exp_annotations:
-              what: 2 services of a have run an older version than is installed for a week
+              what: 2 services on a have needed a restart for a week, to load their updates
               remedy: holdfast apply restarts them, one member at a time
   - interval: 1h
     input_series:
       - {series: 'holdfast_member_fact{fact="days unpatched",host="a"}', values: 7x9 8x40}
-      - {series: 'holdfast_member_fact{fact="exploited holes",host="a"}', values: 0x9 2x40}
-      - {series: 'holdfast_member_fact{fact="remote holes",host="a"}', values: 0x9 2x40}
+      - {series: 'holdfast_member_fact{fact="exploited vulnerabilities",host="a"}', values: 0x9 2x40}
+      - {series: 'holdfast_member_fact{fact="remote vulnerabilities",host="a"}', values: 0x9 2x40}
     alert_rule_test:
       - {alertname: SecurityUpdatesOverdue, eval_time: 9h}
       - alertname: SecurityUpdatesOverdue
@@ -28,21 +28,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", fact: days unpatched, host: a}
             exp_annotations:
-              what: security updates have been open on a for 8 days
+              what: security updates have been pending on a for 8 days
               remedy: holdfast patch; holdfast status names the packages
-      - {alertname: ExploitedHoleOpen, eval_time: 9h}
-      - alertname: ExploitedHoleOpen
+      - {alertname: VulnerabilityExploited, eval_time: 9h}
+      - alertname: VulnerabilityExploited
         eval_time: 12h
         exp_alerts:
-          - exp_labels: {severity: critical, follows: "false", fact: exploited holes, host: a}
+          - exp_labels: {severity: critical, follows: "false", fact: exploited vulnerabilities, host: a}
             exp_annotations:
-              what: a has 2 holes that attackers are known to use
+              what: a has 2 vulnerabilities that are known to be exploited
               remedy: holdfast patch; holdfast status names the packages
-      - {alertname: RemoteHoleOpen, eval_time: 30h}
-      - alertname: RemoteHoleOpen
+      - {alertname: VulnerabilityRemote, eval_time: 30h}
+      - alertname: VulnerabilityRemote
         eval_time: 36h
         exp_alerts:
-          - exp_labels: {severity: warning, follows: "false", fact: remote holes, host: a}
+          - exp_labels: {severity: warning, follows: "false", fact: remote vulnerabilities, host: a}
             exp_annotations:
-              what: a has 2 holes that can be reached over the network
+              what: a has 2 vulnerabilities that can be exploited over the network
               remedy: holdfast patch; holdfast status names the packages

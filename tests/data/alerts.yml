@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: critical, follows: "false", job: host, host: a}
             exp_annotations:
               what: host a does not answer; nobody could write to the database for about 2 s
-              remedy: "check its power and network; if it is dead for good, put an empty server there: holdfast replace HOST"
+              remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST"
       - alertname: HostDiedLately
         eval_time: 120s
         exp_alerts:
@@ -26,13 +26,13 @@ tests:
       - {series: 'haproxy_backend_active_servers{proxy="sql_leader",job="haproxy",host="a"}', values: 1x8 0x8}
       - {series: 'haproxy_backend_active_servers{proxy="sql_leader",job="haproxy",host="b"}', values: 1x16}
     alert_rule_test:
-      - alertname: DatabaseOutOfReach
+      - alertname: DatabaseUnreachable
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", proxy: sql_leader, job: haproxy, host: a}
             exp_annotations:
-              what: applications on a reach no database that takes writes
-              remedy: holdfast status says whether the database is down or only the way from that host
+              what: applications on a cannot reach a database that accepts writes
+              remedy: holdfast status shows whether the database is down, or only unreachable from that host
 
   - interval: 15s
     input_series:
@@ -47,7 +47,7 @@ tests:
           - exp_labels: {severity: critical, follows: "false", job: postgres}
             exp_annotations:
               what: "postgres has no leader: nobody can write"
-              remedy: holdfast status says why no member takes the lead
+              remedy: holdfast status shows why no member is promoted
 
   - interval: 15s
     input_series:
@@ -65,8 +65,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: postgres}
             exp_annotations:
-              what: "no replica of postgres has every commit: the loss of one more server could cost data"
-              remedy: bring back a host with a replica; holdfast status says what keeps it away
+              what: "no replica of postgres is synchronous: losing one more server could lose commits"
+              remedy: bring back a host with a replica; holdfast status shows why it is not replicating
 
   - interval: 1m
     input_series:
@@ -80,29 +80,29 @@ tests:
       # From a host with an older Holdfast.
       - {series: 'holdfast_member_warning{member="app",vital="true",warning="a job failed",job="host",host="c"}', values: 1x34}
     alert_rule_test:
-      - alertname: EngineNotWell
+      - alertname: EngineUnhealthy
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, follows: "true", member: valkey, vital: "true", job: host, host: a}
             exp_annotations: {what: "valkey on a: it is stopped", remedy: start it}
-      - alertname: HelperNotWell
+      - alertname: HelperUnhealthy
         eval_time: 7m
-      - alertname: HelperNotWell
+      - alertname: HelperUnhealthy
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "true", member: watcher, vital: "false", job: host, host: b}
             exp_annotations: {what: "watcher on b: it hangs", remedy: restart it}
-      - alertname: MemberWarns
+      - alertname: MemberWarning
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", member: pki, host: b, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               what: "pki on b: a certificate ends soon"
-              remedy: nothing is broken yet; holdfast status shows it, too
+              remedy: nothing is broken yet; holdfast status shows it too
           - exp_labels: {severity: warning, follows: "false", member: app, host: c}
             exp_annotations:
               what: "app on c: a job failed"
-              remedy: nothing is broken yet; holdfast status shows it, too
+              remedy: nothing is broken yet; holdfast status shows it too
 
   - interval: 1m
     input_series:
@@ -111,12 +111,12 @@ tests:
       - {series: 'node_memory_MemTotal_bytes{job="host",host="a"}', values: 8e9x20}
       - {series: 'alertmanager_notifications_failed_total{integration="email",reason="other",job="alerts",host="b"}', values: 0+1x20}
     alert_rule_test:
-      - alertname: MembersNotAsked
+      - alertname: HealthChecksStale
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", file: /run/members.prom, job: host, host: c}
             exp_annotations:
-              what: c has not asked its members how they are for 15m 0s
+              what: c has not run its health checks for 15m 0s
               remedy: "on that host: journalctl -u prometheus-members"
       - alertname: MemoryAlmostFull
         eval_time: 15m
@@ -124,14 +124,14 @@ tests:
           - exp_labels: {severity: critical, follows: "false", job: host, host: a}
             exp_annotations:
               what: a has 1.25% of its memory left
-              remedy: "find who takes it: ps aux --sort=-rss | head; before it runs out, the kernel kills a process"
+              remedy: "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head"
       - alertname: AlertsNotDelivered
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", integration: email, reason: other, job: alerts, host: b}
             exp_annotations:
               what: b cannot send alerts by email
-              remedy: "on that host: journalctl -u prometheus-alertmanager; then try it: holdfast alert test"
+              remedy: "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test"
 
   - interval: 4m
     input_series:
@@ -146,7 +146,7 @@ tests:
           - exp_labels: {severity: warning, follows: "false", mountpoint: /, fstype: ext4, job: host, host: a}
             exp_annotations:
               what: the disk at / of a will be full within three days
-              remedy: "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+              remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 
   # On a something writes without end, on b a large copy ends after three minutes, on c there is little left.
   - interval: 5s
@@ -166,7 +166,7 @@ tests:
           - exp_labels: {severity: critical, follows: "false", mountpoint: /, fstype: ext4, job: host, host: a}
             exp_annotations:
               what: the disk at / of a will be full within the hour
-              remedy: "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+              remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
       - alertname: DiskNearlyFull
         eval_time: 9m
       - alertname: DiskNearlyFull
@@ -175,7 +175,7 @@ tests:
           - exp_labels: {severity: warning, follows: "false", mountpoint: /, fstype: ext4, job: host, host: c}
             exp_annotations:
               what: the disk at / of c has 5% left
-              remedy: "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+              remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
   # A host that reboots in its turn wakes nobody, unless it stays away.
   - interval: 1m
     input_series:

@@ -18,8 +18,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera}
             exp_annotations:
-              what: "no member of galera takes writes: nobody can save anything"
-              remedy: holdfast status says for whom the members wait
+              what: "no member of galera accepts writes"
+              remedy: holdfast status shows which member the others are waiting for
       - alertname: DatabaseWithoutSecondCopy
         eval_time: 3m
       - alertname: DatabaseWithoutSecondCopy
@@ -27,8 +27,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera}
             exp_annotations:
-              what: "only one member of galera has all changes: the loss of its server would stop the database"
-              remedy: bring back the others; holdfast status says what keeps them away
+              what: "only one member of galera is synced: losing its server would stop the database"
+              remedy: bring back the others; holdfast status shows why they are not synced
 
   - interval: 1m
     input_series:
@@ -49,17 +49,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: c}
             exp_annotations:
-              what: galera on c has not had all changes for half an hour
-              remedy: a copy of a large database takes long; holdfast status says what it is at, its journal how far it is
-      - alertname: DatabaseConnectionsNearlyUsed
+              what: galera on c has not been synced for half an hour
+              remedy: a state transfer (SST) of a large database is slow; the member's journal shows its progress
+      - alertname: DatabaseConnectionsHigh
         eval_time: 3m
-      - alertname: DatabaseConnectionsNearlyUsed
+      - alertname: DatabaseConnectionsHigh
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera, host: a}
             exp_annotations:
               what: galera on a has 90% of its connections in use
-              remedy: "find who holds them: SHOW PROCESSLIST; more are allowed by parameters: {max_connections: …}"
+              remedy: "see who holds them: SHOW PROCESSLIST; or raise the limit with parameters: {max_connections: …}"
       - alertname: DatabaseTransactionOpen
         eval_time: 50m
       - alertname: DatabaseTransactionOpen
@@ -67,7 +67,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: b}
             exp_annotations:
-              what: "a transaction on b has been open for 1h 10m 0s: old rows pile up"
+              what: "a transaction on b has been open for 1h 10m 0s: the undo log grows"
               remedy: "find it, and KILL its thread: SELECT trx_mysql_thread_id, trx_started, trx_query FROM information_schema.INNODB_TRX ORDER BY trx_started"
 
   - interval: 15s
@@ -77,12 +77,12 @@ tests:
       - {series: 'mysql_global_status_wsrep_flow_control_sent{job="galera",host="a"}', values: 0x48}
       - {series: 'mysql_global_status_wsrep_flow_control_sent{job="galera",host="b"}', values: 0x8 5+5x40}
     alert_rule_test:
-      - alertname: DatabaseHeldUpByMember
+      - alertname: DatabaseFlowControl
         eval_time: 2m
-      - alertname: DatabaseHeldUpByMember
+      - alertname: DatabaseFlowControl
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: b}
             exp_annotations:
-              what: all writes to galera wait for b, which is slower than the others
-              remedy: "see what its disk and processors are busy with: holdfast status; a very large transaction does it, too"
+              what: "flow control: all writes to galera wait for b, which is slower than the others"
+              remedy: "check the disk and CPU load of that host; a very large transaction has the same effect"

@@ -102,8 +102,8 @@ def test_a_database_that_loses_its_members_is_told_step_by_step(cluster: LabClus
             cluster.inside(host, "systemctl", "stop", "patroni")
         until_in_force(cluster, "DatabaseWithoutStandby", 200)
         cluster.inside(leader, "systemctl", "stop", "patroni")
-        until_in_force(cluster, "DatabaseOutOfReach", 90)
-        until_in_force(cluster, "EngineNotWell", 200)
+        until_in_force(cluster, "DatabaseUnreachable", 90)
+        until_in_force(cluster, "EngineUnhealthy", 200)
     finally:
         for host in cluster.hosts:
             cluster.inside(host, "systemctl", "start", "--no-block", "patroni")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.lists import EXPLOITED, HOLES
+from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
 from lab.cluster import LabCluster
 from lab.measurements import Measured
 
@@ -56,7 +56,7 @@ def holes(cluster: LabCluster) -> Iterator[None]:
 def test_holes_are_found_and_gone_when_they_are_mended(
     cluster: LabCluster, tmp_path: Path, measured: Measured
 ) -> None:
-    (tmp_path / HOLES).write_bytes(zlib.compress(TRACKER))
+    (tmp_path / TRACKER_FILE).write_bytes(zlib.compress(TRACKER))
     (tmp_path / EXPLOITED).write_text('{"vulnerabilities": []}')
     audit = ("audit", "--lists", str(tmp_path))
     before = cluster.data(*audit, expect=None)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.audit.lists import EXPLOITED, HOLES
+from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
 from holdfast.drills.history import Kind, of_kind
 from holdfast.lab.processes import running
 from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster, spec_of
@@ -54,7 +54,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
 
 def set_up(shop: LabCluster) -> LabCluster:
     shop.holdfast("apply", "-y", timeout_s=RUN_S)
-    (shop.folder / HOLES).write_bytes(zlib.compress(TRACKER))
+    (shop.folder / TRACKER_FILE).write_bytes(zlib.compress(TRACKER))
     (shop.folder / EXPLOITED).write_text('{"vulnerabilities": [{"cveID": "CVE-2026-1"}]}')
     return shop
 

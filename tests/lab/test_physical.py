@@ -80,7 +80,7 @@ def test_from_a_guest_to_a_dying_disk(server: LabCluster) -> None:
     assert "more media errors (+7" in found["warning"]
     print(server.holdfast("status", expect=3).stdout)
     wait_for_series(server, 'holdfast_member_fact{fact="share of rated writes (disk nvme0)"} == 0.03')
-    for alert in ("HelperNotWell", "MemberWarns"):
+    for alert in ("HelperUnhealthy", "MemberWarning"):
         wait_for_series(server, f'ALERTS{{alertname="{alert}",member="hardware"}}')
 
     server.inside(

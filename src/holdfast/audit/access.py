@@ -39,14 +39,14 @@ def _files(host: str, facts: Facts, wanted: Mapping[str, File]) -> Iterator[Audi
         if found.open:
             severity, what = Severity.HIGH, "can be read by every user and service of the server"
         elif mode & ~part.mode or found.owner != part.owner:
-            severity, what = Severity.MEDIUM, "is open to more than it should be"
+            severity, what = Severity.MEDIUM, "has wider permissions than it should"
         else:
             continue
         evidence = f"{found.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
-        yield _finding(SECRETS, path, severity, f"{path} {what}", evidence, "holdfast apply sets it right", host)
+        yield _finding(SECRETS, path, severity, f"{path} {what}", evidence, "holdfast apply corrects them", host)
     for path in set(facts.open_keys) - wanted.keys():
         what = f"the private key {path} can be read by every user and service of the server"
-        remedy = f"chmod 600 {path}; if a stranger may have had access, exchange the key"
+        remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
         yield _finding(
             SECRETS, path, Severity.HIGH, what, "everybody may read the file and enter its folder", remedy, host
         )
@@ -58,14 +58,14 @@ def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
         if not each.uid and user != "root":
             remedy = f"userdel {user}, unless you know why it is there"
             yield _finding(
-                ACCOUNTS, user, Severity.HIGH, f"{user} is root by another name", "its number is 0", remedy, host
+                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
             )
         if each.no_password:
             what, remedy = f"{user} has an empty password", f"passwd --lock {user}"
             yield _finding(ACCOUNTS, f"password of {user}", Severity.HIGH, what, "/etc/shadow", remedy, host)
         for key in each.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < RSA_BITS:
-                what = f"{user} can be entered with a key that is too weak"
+                what = f"{user} has an authorized key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
                 yield _finding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, what, _key(key), remedy, host)
 
@@ -75,7 +75,7 @@ def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
     listed = set(map(fingerprint, ssh.operators.values()))
     for each in facts.accounts if listed else ():
         severity = Severity.HIGH if each.user == ssh.user or not each.uid else Severity.MEDIUM
-        what = f"{each.user} can be entered with a key that is not in ssh.operators"
+        what = f"{each.user} has an authorized key that is not in ssh.operators"
         remedy = (
             "holdfast apply removes it" if each.user == ssh.user else "remove it from that user's authorized_keys"
         )
@@ -91,7 +91,7 @@ def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
     ]
     if ways:
         severity = Severity.HIGH if empty else Severity.MEDIUM
-        what = "SSH takes passwords, which strangers can guess"
+        what = "SSH accepts passwords, which attackers can guess"
         yield _finding(SSH, "passwords", severity, what, f"sshd -T says {' and '.join(ways)} yes", PASSWORDS, host)
 
 
@@ -125,7 +125,7 @@ def checks(facts: Mapping[str, Facts]) -> Iterator[Check | Unknown]:
     keys = {key.fingerprint for each in facts.values() for account in each.accounts for key in account.keys}
     yield Check(SECRETS, f"{files} files of the design, and private keys elsewhere")
     yield Check(ACCOUNTS, f"users who may log in: {len(accounts)}, different keys: {len(keys)}")
-    yield Check(SSH, f"the settings in force on {len(facts)} servers")
+    yield Check(SSH, f"the effective settings on {len(facts)} servers")
     for host, each in facts.items():
         if not each.searched:
-            yield Unknown(SECRETS, "there was no time to look for private keys everywhere", (host,))
+            yield Unknown(SECRETS, "the search for private keys timed out", (host,))

@@ -20,7 +20,7 @@ from holdfast.wire.base import Wire
 ASKED_FOR = {
     "ssh": access.SSH,
     "sockets": ports.NAME,
-    "packages": packages.HOLES_KNOWN,
+    "packages": packages.VULNERABILITIES,
     "updates": packages.UPDATES,
     "debians": packages.ELSEWHERE,
 }
@@ -28,12 +28,12 @@ ASKED_FOR = {
 
 async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now: datetime) -> Audit:
     """Look at every host that answers, from all sides. ``authority``: the file of the cluster's own CA."""
-    greetings = asyncio.create_task(asyncio.to_thread(tls.greet_all, tls.doors(design), authority))
+    handshakes = asyncio.create_task(asyncio.to_thread(tls.handshake_all, tls.endpoints(design), authority))
     facts, silent = await each_host(fleet, lambda host, wire: _facts(design, host, wire))
     heard = {host: {each.port for each in own.listening if each.protocol == "tcp"} for host, own in facts.items()}
     tried, lame = await ports.try_ports(design, fleet, heard)
-    greeted = await greetings
-    said: list[Check | Unknown] = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(greeted)]
+    answered = await handshakes
+    said: list[Check | Unknown] = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(answered)]
     unknown = [each for each in said if isinstance(each, Unknown)]
     absent = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
     unknown += [Unknown(SERVERS, why, (host,)) for host, why in {**absent, **fleet.unreachable, **silent}.items()]
@@ -44,7 +44,7 @@ async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now
         at=now.isoformat(timespec="seconds"),
         checks=tuple(each for each in said if isinstance(each, Check)),
         findings=ranked(
-            [*_findings(design, facts, lists), *_of_ports(design, facts, tried), *tls.judge(greeted, now)]
+            [*_findings(design, facts, lists), *_of_ports(design, facts, tried), *tls.judge(answered, now)]
         ),
         unknown=gathered(unknown),
         logins=access.logins(facts),

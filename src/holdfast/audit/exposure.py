@@ -1,4 +1,4 @@
-"""Which known holes a server has, told to that server: its status and alerts name them, and patching closes them."""
+"""Tells each server its vulnerabilities, so that its status and alerts name them until it is patched."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -6,8 +6,8 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from holdfast.audit.facts import InstalledPackage
-from holdfast.audit.lists import HOLES, Lists
-from holdfast.audit.packages import urgent_holes
+from holdfast.audit.lists import TRACKER_FILE, Lists
+from holdfast.audit.packages import urgent_vulnerabilities
 from holdfast.runner.patching import ask
 from holdfast.wire.base import Wire
 
@@ -21,24 +21,24 @@ class Installed:
 
 
 def exposure(installed: Installed, lists: Lists) -> dict[str, Any]:
-    """Return by source package its version, and its holes that are exploited or can be reached over the network."""
+    """Return by source package its version, and its exploited and remotely exploitable vulnerabilities."""
     return {
         source: {
             "version": installed.kernel if source == "linux" else version,
-            "exploited": sorted(each.name for each in holes if each.name in lists.exploited),
-            "remote": sorted(each.name for each in holes if each.remote),
+            "exploited": sorted(each.name for each in vulnerabilities if each.name in lists.exploited),
+            "remote": sorted(each.name for each in vulnerabilities if each.remote),
             "as_of": f"{min(lists.of.values()):%Y-%m-%d}",
         }
-        for source, version, holes in urgent_holes(installed.packages, installed.kernel, lists)
+        for source, version, vulnerabilities in urgent_vulnerabilities(installed.packages, installed.kernel, lists)
     }
 
 
 async def tell_exposure(wire: Wire, lists: Lists) -> dict[str, Any]:
-    """Tell a server its holes and return them; without a list it keeps what it knew.
+    """Tell a server its vulnerabilities and return them; without a list it keeps what it knew.
 
     Raises AskError, WireError, and ValidationError for an unreadable answer.
     """
-    if HOLES not in lists.of:
+    if TRACKER_FILE not in lists.of:
         return {}
     found = exposure(TypeAdapter(Installed).validate_json(await ask(wire, "installed", {})), lists)
     await ask(wire, "holes", found)

@@ -1,4 +1,4 @@
-"""Lists of known holes: fetched by this computer, or carried here in a folder. The last good ones are kept."""
+"""Vulnerability lists: fetched by this computer, or read from a folder. The last good ones are kept."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -7,16 +7,16 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
 
-from holdfast.audit.tracker import Hole, read_exploited, read_holes
+from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabilities
 from holdfast.host import files
 from holdfast.runner.vault import FOLDER, private_folder
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import HttpDoor
 
-HOLES, EXPLOITED = "trixie", "known_exploited_vulnerabilities.json"
+TRACKER_FILE, EXPLOITED = "trixie", "known_exploited_vulnerabilities.json"
 # File → site, path there, and who reads it. Servers are never asked to fetch anything.
 SOURCES: Mapping[str, tuple[str, str, Callable[[bytes], object]]] = {
-    HOLES: ("https://security-tracker.debian.org", "/tracker/debsecan/release/1/trixie", read_holes),
+    TRACKER_FILE: ("https://security-tracker.debian.org", "/tracker/debsecan/release/1/trixie", read_vulnerabilities),
     EXPLOITED: ("https://www.cisa.gov", f"/sites/default/files/feeds/{EXPLOITED}", read_exploited),
 }
 CONNECT_S, FETCH_S = 5.0, 60.0
@@ -25,12 +25,12 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Lists:
-    """Holes by source package, and names of those that are known to be used.
+    """Vulnerabilities by source package, and names of those that are known to be exploited.
 
     ``of``: by file, until when it is known; a file that is missing is not there. ``why``: what went wrong, by file.
     """
 
-    holes: Mapping[str, tuple[Hole, ...]] = field(default_factory=dict)
+    vulnerabilities: Mapping[str, tuple[Vulnerability, ...]] = field(default_factory=dict)
     exploited: frozenset[str] = frozenset()
     of: Mapping[str, datetime] = field(default_factory=dict)
     why: Mapping[str, str] = field(default_factory=dict)
@@ -53,8 +53,10 @@ def read_lists(folder: Path, why: Mapping[str, str]) -> Lists:
             return nothing
         return found
 
-    none: Mapping[str, tuple[Hole, ...]] = {}
-    return Lists(read(HOLES, read_holes, none), read(EXPLOITED, read_exploited, frozenset()), of, wrong)
+    none: Mapping[str, tuple[Vulnerability, ...]] = {}
+    return Lists(
+        read(TRACKER_FILE, read_vulnerabilities, none), read(EXPLOITED, read_exploited, frozenset()), of, wrong
+    )
 
 
 async def fetch(folder: Path) -> dict[str, str]:

@@ -105,11 +105,11 @@ def _finding(port: tuple[str, str, int], sources: list[str], program: str | None
     elif sources:
         severity, what = Severity.MEDIUM, "is open to other servers, and nothing in the design needs it"
     else:
-        severity, what = Severity.LOW, "is listened on without need: only the firewall stands before it"
-    who = f"{program or 'a program'} listens" if program is not None else "the server itself names no listener"
+        severity, what = Severity.LOW, "has a listener that nothing needs; only the firewall blocks it"
+    who = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
     names = [each or "outside" for each in sources]
-    evidence = f"{who}; a connection was taken from {', '.join(names)}" if names else who
-    remedy = f"end what listens ({program or 'see ss -tulpn'})"
+    evidence = f"{who}; it accepted a connection from {', '.join(names)}" if names else who
+    remedy = f"stop the listener ({program or 'see ss -tulpn'})"
     if sources:
         remedy += "; holdfast apply removes firewall rules that were added by hand"
     return AuditFinding(
@@ -120,6 +120,6 @@ def _finding(port: tuple[str, str, int], sources: list[str], program: str | None
 def checks(found: Tried, failures: Mapping[str, str]) -> Iterable[Check | Unknown]:
     """Yield how much was tried, and from where nothing could be."""
     between = sum(len(own) for source, own in found.attempts.items() if source in found.taken and source)
-    looked_at = f"{len(found.attempts[''])} ports tried from outside, {between} between servers, all that listens"
+    looked_at = f"{len(found.attempts[''])} ports tried from outside, {between} between servers, and every listener"
     yield Check(NAME, looked_at)
     yield from (Unknown(NAME, why, (host,)) for host, why in failures.items())

@@ -11,7 +11,7 @@ SERVERS = "servers"
 
 
 class Severity(IntEnum):
-    """How much a finding matters; a larger value is mended first."""
+    """How much a finding matters; a larger value is fixed first."""
 
     LOW = 1
     MEDIUM = 2
@@ -26,7 +26,7 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AuditFinding:
-    """One thing to mend. ``subject``: what it is about, the same in every audit that finds it."""
+    """One thing to fix. ``subject``: what it is about, the same in every audit that finds it."""
 
     check: str
     subject: str
@@ -39,7 +39,7 @@ class AuditFinding:
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """What could not be told, and why or since when; ``hosts``: of which servers, () for all."""
+    """What could not be checked, and why or since when; ``hosts``: of which servers, () for all."""
 
     check: str
     why: str
@@ -148,4 +148,8 @@ def _without(findings: Iterable[AuditFinding], known: set[tuple[str, str, str]])
 
 
 def _finding(data: Mapping[str, Any]) -> AuditFinding:
-    return AuditFinding(**{**data, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])})
+    # Under its old name, each vulnerability of an earlier audit would be reported as gone.
+    check = data["check"].replace("known holes", "known vulnerabilities")
+    return AuditFinding(
+        **{**data, "check": check, "severity": Severity[data["severity"].upper()], "hosts": tuple(data["hosts"])}
+    )

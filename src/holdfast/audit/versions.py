@@ -1,4 +1,8 @@
-"""Versions of Debian packages in their order (Debian Policy 5.6.12), without Debian's tools."""
+"""Versions of Debian packages in their order (Debian Policy 5.6.12), without Debian's tools.
+
+python-debian is under the GPL, which does not fit our licence. `dpkg --compare-versions` costs a process for each of
+thousands of comparisons, and the operator's computer need not have it.
+"""
 
 import re
 from functools import cache

@@ -32,8 +32,8 @@ class Alert:
 STANDBY_NOT_READY = Alert(
     "StandbySiteNotReady",
     'max(holdfast_member_fact{fact="standby ready"}) == 0',
-    "the standby site is silent or behind: the loss of the site in charge would cost data",
-    "holdfast status says which host does not follow, and how far behind it is",
+    "the standby site is unreachable or lagging: losing the site in charge would lose data",
+    "holdfast status shows which host is not replicating, and its lag",
     for_s=120,
     urgent=True,
 )

@@ -24,8 +24,8 @@ CLEAN, UNKNOWN = Look("●", "bold green"), Look("?", "magenta")
 # The page has the signs and colours of the report of drills.
 _SIGNS = {"critical": Verdict.BROKEN, "high": Verdict.BROKEN, "medium": Verdict.UNKNOWN, "low": Verdict.KEPT}
 MEANINGS = (
-    ("critical", "attackers are known to use it: mend it today"),
-    ("high", "a stranger, or any service of a server that is taken over, can use it: mend it this week"),
+    ("critical", "it is known to be exploited: fix it today"),
+    ("high", "an outsider, or any compromised service on a server, can exploit it: fix it this week"),
     ("medium", "it makes an attack easier"),
     ("low", "good to know; nobody gets in by it alone"),
 )
@@ -36,7 +36,7 @@ def headline(audit: Audit) -> str:
     counts = Counter(each.severity for each in audit.findings)
     words = ", ".join(f"{counts[each]} {each.word}" for each in sorted(counts, reverse=True))
     found = f"{counted(len(audit.findings), 'finding')} ({words})" if audit.findings else "nothing was found"
-    return f"{found}; {counted(len(audit.unknown), 'thing')} could not be told" if audit.unknown else found
+    return f"{found}; {counted(len(audit.unknown), 'thing')} could not be checked" if audit.unknown else found
 
 
 def audit_lines(audit: Audit) -> RenderableType:
@@ -98,10 +98,10 @@ def _blocks(audit: Audit) -> list[str]:
         "## Findings",
         _findings(audit.findings) or "None.",
         *_since(audit),
-        "## What could not be told",
+        "## What could not be checked",
         table(("what", "where", "why"), ((each.check, where(each.hosts), each.why) for each in audit.unknown))
-        or "Every question was answered.",
-        "## What was looked at",
+        or "Nothing: all checks ran.",
+        "## What was checked",
         table(("what", "how much"), ((each.name, each.looked_at) for each in audit.checks)),
         "## Who may log in",
         table(("user", "by", "where"), ((each.user, each.by, where(each.hosts)) for each in audit.logins))

@@ -1,9 +1,9 @@
 """What the answers of its probes mean."""
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code, by_code
 
-DISK_SCARCE_PERCENT = 90
 # Below that engines stop soon. A reserve that was released is more.
 DISK_FULL_MB = 100
 CLOCK_OFFSET_MAX_S = 0.5
@@ -25,7 +25,7 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in _disks(facts) if _is_scarce(each)]
+    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in _disks(facts) if _is_nearly_full(each)]
     weak = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
     full = [_disk_in_words(each) for each in _disks(facts) if _is_full(each)]
     if broken := [each for each in (_units(facts), _clock(facts), *full) if each]:
@@ -47,13 +47,13 @@ def _disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
     ]
 
 
-def _is_scarce(disk: tuple[str, int, int, int]) -> bool:
-    return max(disk[1:3]) >= DISK_SCARCE_PERCENT
+def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
+    return max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT
 
 
 def _is_full(disk: tuple[str, int, int, int]) -> bool:
     _, space, inodes, left_mb = disk
-    return inodes >= 99 or (space >= DISK_SCARCE_PERCENT and left_mb < DISK_FULL_MB)
+    return inodes >= 99 or (space >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
 
 
 def _disk_in_words(disk: tuple[str, int, int, int]) -> str:

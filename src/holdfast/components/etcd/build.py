@@ -1,5 +1,6 @@
 """What a member offers, and the files and units that make it."""
 
+from holdfast.components.etcd.readings import QUOTA_BYTES
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.spec import Host, Layer, Spec
@@ -73,6 +74,7 @@ def _settings(context: Context) -> str:
         initial=",".join(f"{peer.name}={_peer_url(peer)}" for peer in context.peers),
         client_port=CLIENT_PORT,
         peer_port=PEER_PORT,
+        quota_bytes=QUOTA_BYTES,
         tls=TLS,
     )
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from holdfast.model.probes import Output, Reading, State, object_in
 
-_QUOTA_BYTES = 2147483648
+QUOTA_BYTES = 2 * 1024**3
 _MAKE_ROOM = "on that host, as root: etcdctl defrag --cluster, then etcdctl alarm disarm"
 
 
@@ -23,7 +23,7 @@ def read_etcd(output: Output) -> Reading:
         return Reading(State.DOWN, role, f"no quorum: {health.get('reason') or 'no leader answers'}", facts)
     if errors := status.get("errors"):
         return Reading(State.DEGRADED, role, f"alarm: {', '.join(errors)}", facts, remedy=_MAKE_ROOM)
-    if int(facts.get("db_bytes", "0")) > 0.8 * _QUOTA_BYTES:
+    if int(facts.get("db_bytes", "0")) > 0.8 * QUOTA_BYTES:
         return Reading(State.DEGRADED, role, "the store is over 80 % of its quota", facts, remedy=_MAKE_ROOM)
     return Reading(State.OK, role, facts=facts)
 
@@ -42,4 +42,4 @@ def _role(status: Mapping[str, Any]) -> str:
 def _facts(status: Mapping[str, Any]) -> dict[str, str]:
     wanted = {"version": "server_version", "raftTerm": "raft_term", "dbSize": "db_bytes", "raftIndex": "raft_index"}
     found = {name: str(status[key]) for key, name in wanted.items() if key in status}
-    return found | {"share of store": f"{int(status.get('dbSize', 0)) / _QUOTA_BYTES:.6f}"}
+    return found | {"share of store": f"{int(status.get('dbSize', 0)) / QUOTA_BYTES:.6f}"}

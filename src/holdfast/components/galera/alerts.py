@@ -13,48 +13,48 @@ ALERTS = (
     Alert(
         "DatabaseWithoutWriter",
         f"max by (job) (galera_writer {_ALIVE}) == 0",
-        "no member of {{ $labels.job }} takes writes: nobody can save anything",
-        "holdfast status says for whom the members wait",
+        "no member of {{ $labels.job }} accepts writes",
+        "holdfast status shows which member the others are waiting for",
         for_s=20,
         urgent=True,
     ),
     Alert(
         "DatabaseWithoutSecondCopy",
         f"sum by (job) (galera_serves {_ALIVE}) == 1 and on (job) count by (job) (up) > 1",
-        "only one member of {{ $labels.job }} has all changes: the loss of its server would stop the database",
-        "bring back the others; holdfast status says what keeps them away",
+        "only one member of {{ $labels.job }} is synced: losing its server would stop the database",
+        "bring back the others; holdfast status shows why they are not synced",
         for_s=120,
         urgent=True,
     ),
     Alert(
         "DatabaseMemberBehind",
         f"galera_serves {_ALIVE} == 0 and on (job, host) up == 1",
-        "{{ $labels.job }} on {{ $labels.host }} has not had all changes for half an hour",
-        "a copy of a large database takes long; holdfast status says what it is at, its journal how far it is",
+        "{{ $labels.job }} on {{ $labels.host }} has not been synced for half an hour",
+        "a state transfer (SST) of a large database is slow; the member's journal shows its progress",
         for_s=1800,
     ),
     Alert(
-        "DatabaseHeldUpByMember",
+        "DatabaseFlowControl",
         # (All members stand still together; the one that has asked for it is the slow one.)
         "rate(mysql_global_status_wsrep_flow_control_sent[2m]) > 0 "
         f"and on (job) max by (job) ({_PAUSED.format('2m')}) > 0.1",
-        "all writes to {{ $labels.job }} wait for {{ $labels.host }}, which is slower than the others",
-        "see what its disk and processors are busy with: holdfast status; a very large transaction does it, too",
+        "flow control: all writes to {{ $labels.job }} wait for {{ $labels.host }}, which is slower than the others",
+        "check the disk and CPU load of that host; a very large transaction has the same effect",
         for_s=120,
     ),
     Alert(
-        "DatabaseConnectionsNearlyUsed",
+        "DatabaseConnectionsHigh",
         f"{_CONNECTIONS} > 0.85",
         "{{ $labels.job }} on {{ $labels.host }} has {{ $value | humanizePercentage }} of its connections in use",
-        "find who holds them: SHOW PROCESSLIST; more are allowed by parameters: {max_connections: …}",
+        "see who holds them: SHOW PROCESSLIST; or raise the limit with parameters: {max_connections: …}",
         urgent=True,
     ),
     Alert(
         "DatabaseTransactionOpen",
         "galera_longest_transaction_seconds > 3600",
-        "a transaction on {{ $labels.host }} has been open for {{ $value | humanizeDuration }}: old rows pile up",
+        "a transaction on {{ $labels.host }} has been open for {{ $value | humanizeDuration }}: the undo log grows",
         f"find it, and KILL its thread: {_FIND}",
     ),
 )
-CHARTS = (Chart("Time in which writes waited for a slow member", "%", f"100 * {_PAUSED.format('$range')}"),)
+CHARTS = (Chart("Time paused by flow control", "%", f"100 * {_PAUSED.format('$range')}"),)
 LIMITS = (Limit("connections of {job} on {host}", _CONNECTIONS),)

@@ -12,10 +12,10 @@ _TIMES = f"increase(haproxy_backend_check_up_down_total{{{_LEADER}}}[2m])"
 RECORDS = {"holdfast_interruption_seconds": f"max({_DOWN} + {_UNCOUNTED_S} * ({_TIMES} > bool 0))"}
 ALERTS = (
     Alert(
-        "DatabaseOutOfReach",
+        "DatabaseUnreachable",
         f"haproxy_backend_active_servers{{{_LEADER}}} == 0",
-        "applications on {{ $labels.host }} reach no database that takes writes",
-        "holdfast status says whether the database is down or only the way from that host",
+        "applications on {{ $labels.host }} cannot reach a database that accepts writes",
+        "holdfast status shows whether the database is down, or only unreachable from that host",
         for_s=30,
         urgent=True,
     ),

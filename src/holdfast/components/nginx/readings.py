@@ -4,14 +4,15 @@ import re
 from datetime import datetime
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 from holdfast.model.warnings import Code
 
 _ACTIVE = re.compile(r"Active connections: (\d+)")
 _TOTALS = re.compile(r"^ (\d+) (\d+) (\d+) $", re.MULTILINE)
 # The time, and the end of the first certificate: in a chain that is the server's own.
 _SHOWN = re.compile(r"^Date:\w+, (.+?) GMT$.*?^Expire date:(.+?) GMT$", re.MULTILINE | re.DOTALL)
-# Long enough to get a new one. The cluster's own is renewed when 30 are left, and tried again each day.
-WARN_USER_DAYS, WARN_DAYS = 30, 25
+# Long enough for the user to get a new one.
+WARN_USER_DAYS = 30
 _WHY = {
     7: "nothing listens on port 443",
     35: "the TLS handshake fails",
@@ -39,5 +40,5 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     soon = f"the certificate that browsers see expires in {days} days: {remedy}"
     if users_own:
         facts["days until the certificate that browsers see ends"] = str(days)
-    expiring = days < (WARN_USER_DAYS if users_own else WARN_DAYS)
+    expiring = days < (WARN_USER_DAYS if users_own else CERTIFICATE_WARN_DAYS)
     return Reading(State.OK, facts=facts, warnings={Code.CERTIFICATE_EXPIRING: soon} if expiring else {})

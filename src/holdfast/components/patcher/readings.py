@@ -20,14 +20,14 @@ _KINDS = {
 def read_patching(output: Output) -> Reading:
     """Read the time, and then a line ``NAME.json:CONTENT`` for each file that is there."""
     if output.exit_code:
-        why = f"which updates are open is unknown: {output.stderr.strip() or 'no answer'}"
+        why = f"cannot tell which updates are pending: {output.stderr.strip() or 'no answer'}"
         return Reading(State.UNKNOWN, reason=why, remedy="holdfast apply")
     clock, *lines = output.stdout.splitlines()
     files = {name: json.loads(text) for name, _, text in (line.partition(".json:") for line in lines)}
     found, result, phase = files.get("open"), files.get("result", {}), files.get("turn", {}).get("phase", "done")
     now_s = int(clock)
-    figures = {"being patched": int(phase not in ("done", "failed"))} | (_figures(found, now_s) if found else {})
-    facts = {name: str(figure) for name, figure in figures.items()}
+    metrics = {"being patched": int(phase not in ("done", "failed"))} | (_metrics(found, now_s) if found else {})
+    facts = {name: str(value) for name, value in metrics.items()}
     failure = result.get("failure", "").partition("\n")[0]
     if phase == "failed":
         why = f"patching has stopped here: {failure or 'it is being tried again'}"
@@ -41,9 +41,9 @@ def read_patching(output: Output) -> Reading:
     return Reading(State.OK, "", "" if found else "it has not looked for updates yet", facts, warnings)
 
 
-def _figures(found: Mapping[str, Any], now_s: int) -> dict[str, int]:
-    holes = {f"{kind} holes": sum(len(each[kind]) for each in found["holes"].values()) for kind in _KINDS}
-    return {"security updates": len(found["since_s"]), "days unpatched": _days_open(found, now_s)} | holes
+def _metrics(found: Mapping[str, Any], now_s: int) -> dict[str, int]:
+    counts = {f"{kind} vulnerabilities": sum(len(each[kind]) for each in found["holes"].values()) for kind in _KINDS}
+    return {"security updates": len(found["since_s"]), "days unpatched": _days_open(found, now_s)} | counts
 
 
 def _days_open(found: Mapping[str, Any], now_s: int) -> int:

@@ -3,9 +3,8 @@
 from datetime import datetime
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
-# A host renews its own when 30 days are left, and tries again each day: by now it has failed for five days.
-WARN_DAYS = 25
 # The authority lives for ten years; only an apply can sign it anew, and does so when two are left.
 WARN_AUTHORITY_DAYS = 365
 
@@ -20,7 +19,7 @@ def read_certificates(output: Output, authority: str, folder: str, unit: str) ->
     if output.exit_code or not ends:
         return Reading(State.DOWN, reason=f"no certificate can be read: {output.stderr.strip() or 'no answer'}")
     days = {path: (datetime.fromisoformat(end) - datetime.fromisoformat(now)).days for path, end in ends.items()}
-    limits = {path: WARN_AUTHORITY_DAYS if path == authority else WARN_DAYS for path in days}
+    limits = {path: WARN_AUTHORITY_DAYS if path == authority else CERTIFICATE_WARN_DAYS for path in days}
     path = min(days, key=lambda each: days[each] - limits[each])
     name = path.removeprefix(f"{folder}/").removesuffix(".pem")
     end = f"{name} ends in {days[path]} days" if days[path] >= 0 else f"{name} has expired"

@@ -2,6 +2,7 @@
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart, Limit
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
 
 _DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs"}}'
@@ -16,19 +17,19 @@ def _says(metric: str, label: str, keys: tuple[str, ...] = ("host", "member")) -
 
 
 _WHO = "{{ $labels.member }} on {{ $labels.host }}"
-_FIND = "find what grows: du -xh --max-depth=3 / | sort -h | tail"
-# In force for an hour after a death, and told to nobody: what it brings about on others is not told meanwhile.
+_FIND = "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
+# Fires for an hour after a host dies, and is sent to nobody: it inhibits the alerts that follow from that death.
 DIED_LATELY = "HostDiedLately"
-# For the first ten minutes of its turn a host may be away.
+# A host may be down for the first ten minutes of being patched.
 _PATCHED = 'holdfast_member_fact{fact="being patched"}'
-_IN_ITS_TURN = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
+_BEING_PATCHED = f"(last_over_time({_PATCHED}[10m]) == 1 and min_over_time({_PATCHED}[10m]) == 0)"
 _PATCH = "holdfast patch; holdfast status names the packages"
 # Warnings that do not raise the general alert, with the alert that each has instead.
 OWN_ALERTS = {
     Code.DISK_NEARLY_FULL: "DiskNearlyFull",
     Code.SECURITY_UPDATES_PENDING: "SecurityUpdatesOverdue",
-    Code.VULNERABILITY_EXPLOITED: "ExploitedHoleOpen",
-    Code.VULNERABILITY_REMOTE: "RemoteHoleOpen",
+    Code.VULNERABILITY_EXPLOITED: "VulnerabilityExploited",
+    Code.VULNERABILITY_REMOTE: "VulnerabilityRemote",
     # It is the owner's choice and does not get worse.
     Code.SSH_PASSWORD_LOGIN: "",
 }
@@ -37,11 +38,11 @@ _EXEMPT = "|".join(code.name for code in OWN_ALERTS)
 OF_HOSTS = (
     Alert(
         "HostDown",
-        f'up{{job="host"}} == 0 unless on (host) {_IN_ITS_TURN}',
+        f'up{{job="host"}} == 0 unless on (host) {_BEING_PATCHED}',
         "host {{ $labels.host }} does not answer"
         '{{ with query "holdfast_interruption_seconds > 0" }}; nobody could write to the database for about '
         '{{ . | first | value | printf "%.0f" }} s{{ end }}',
-        "check its power and network; if it is dead for good, put an empty server there: holdfast replace HOST",
+        "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST",
         for_s=5,
         urgent=True,
     ),
@@ -53,8 +54,8 @@ OF_HOSTS = (
         for_s=0,
     ),
     Alert(
-        "EngineNotWell",
-        f'holdfast_member_state{{vital="true"}} > 1 unless on (host) {_IN_ITS_TURN}',
+        "EngineUnhealthy",
+        f'holdfast_member_state{{vital="true"}} > 1 unless on (host) {_BEING_PATCHED}',
         f"{_WHO}: {_says('reason', 'reason')}",
         _says("reason", "remedy"),
         for_s=75,
@@ -62,7 +63,7 @@ OF_HOSTS = (
         follows=True,
     ),
     Alert(
-        "HelperNotWell",
+        "HelperUnhealthy",
         'holdfast_member_state{vital="false"} > 1',
         f"{_WHO}: {_says('reason', 'reason')}",
         _says("reason", "remedy"),
@@ -70,42 +71,42 @@ OF_HOSTS = (
         follows=True,
     ),
     Alert(
-        "MemberWarns",
+        "MemberWarning",
         f'max by (host, member, code) (holdfast_member_warning{{code!~"{_EXEMPT}"}}) == 1',
         f"{_WHO}: {_says('warning', 'warning', ('host', 'member', 'code'))}",
-        "nothing is broken yet; holdfast status shows it, too",
+        "nothing is broken yet; holdfast status shows it too",
         for_s=900,
     ),
     Alert(
-        "MembersNotAsked",
+        "HealthChecksStale",
         'time() - node_textfile_mtime_seconds{file=~".*members.prom"} > 600',
-        "{{ $labels.host }} has not asked its members how they are for {{ $value | humanizeDuration }}",
+        "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
         "on that host: journalctl -u prometheus-members",
     ),
     Alert(
-        "UpdatesNotInForce",
+        "RestartOverdue",
         'holdfast_member_fact{fact="outdated services"} > 0',
-        "{{ $value }} services of {{ $labels.host }} have run an older version than is installed for a week",
+        "{{ $value }} services on {{ $labels.host }} have needed a restart for a week, to load their updates",
         "holdfast apply restarts them, one member at a time",
         for_s=7 * 86400,
     ),
     Alert(
         "SecurityUpdatesOverdue",
         'holdfast_member_fact{fact="days unpatched"} > 7',
-        "security updates have been open on {{ $labels.host }} for {{ $value }} days",
+        "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
         _PATCH,
     ),
     Alert(
-        "ExploitedHoleOpen",
-        'holdfast_member_fact{fact="exploited holes"} > 0',
-        "{{ $labels.host }} has {{ $value }} holes that attackers are known to use",
+        "VulnerabilityExploited",
+        'holdfast_member_fact{fact="exploited vulnerabilities"} > 0',
+        "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
         _PATCH,
         urgent=True,
     ),
     Alert(
-        "RemoteHoleOpen",
-        'holdfast_member_fact{fact="remote holes"} > 0',
-        "{{ $labels.host }} has {{ $value }} holes that can be reached over the network",
+        "VulnerabilityRemote",
+        'holdfast_member_fact{fact="remote vulnerabilities"} > 0',
+        "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
         _PATCH,
         for_s=86400,
     ),
@@ -121,7 +122,7 @@ OF_HOSTS = (
     ),
     Alert(
         "DiskNearlyFull",
-        f"{_FREE} / {_SIZE} < 0.1",
+        f"{_FREE} / {_SIZE} < {(100 - DISK_NEARLY_FULL_PERCENT) / 100}",
         "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
         _FIND,
     ),
@@ -136,7 +137,7 @@ OF_HOSTS = (
         "MemoryAlmostFull",
         "node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes < 0.05",
         "{{ $labels.host }} has {{ $value | humanizePercentage }} of its memory left",
-        "find who takes it: ps aux --sort=-rss | head; before it runs out, the kernel kills a process",
+        "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head",
         for_s=300,
         urgent=True,
     ),
@@ -146,7 +147,7 @@ OF_MONITORING = (
         "AlertsNotDelivered",
         "rate(alertmanager_notifications_failed_total[5m]) > 0",
         "{{ $labels.host }} cannot send alerts by {{ $labels.integration }}",
-        "on that host: journalctl -u prometheus-alertmanager; then try it: holdfast alert test",
+        "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test",
         for_s=120,
         urgent=True,
     ),

@@ -24,7 +24,7 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
     if spec.sources:
         yield "Monthly", "Update the application and its libraries: holdfast release", YOU
     yield "Quarterly", "Rehearse failures, in a lab or at a quiet hour: holdfast prove", YOU
-    yield "Quarterly", "Look for security holes: holdfast audit", YOU
+    yield "Quarterly", "Run a security check: holdfast audit", YOU
     if spec.sites:
         yield "Twice a year", "Switch to the standby site and back: holdfast site switch", YOU
     yield "Yearly", "Compare traffic and disk use with the plan, and write this document again", YOU

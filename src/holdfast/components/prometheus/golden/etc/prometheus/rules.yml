@@ -15,7 +15,7 @@
    "name": "haproxy",
    "rules": [
     {
-     "alert": "DatabaseOutOfReach",
+     "alert": "DatabaseUnreachable",
      "expr": "haproxy_backend_active_servers{proxy=~\"sql_leader.*\"} == 0",
      "for": "30s",
      "labels": {
@@ -65,7 +65,7 @@
    "name": "host",
    "rules": [
     {
-     "alert": "EngineNotWell",
+     "alert": "EngineUnhealthy",
      "expr": "holdfast_member_state{vital=\"true\"} > 1 unless on (host) (last_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 1 and min_over_time(holdfast_member_fact{fact=\"being patched\"}[10m]) == 0)",
      "for": "75s",
      "labels": {
@@ -78,7 +78,7 @@
      }
     },
     {
-     "alert": "HelperNotWell",
+     "alert": "HelperUnhealthy",
      "expr": "holdfast_member_state{vital=\"false\"} > 1",
      "for": "600s",
      "labels": {
@@ -91,7 +91,7 @@
      }
     },
     {
-     "alert": "MemberWarns",
+     "alert": "MemberWarning",
      "expr": "max by (host, member, code) (holdfast_member_warning{code!~\"DISK_NEARLY_FULL|SECURITY_UPDATES_PENDING|VULNERABILITY_EXPLOITED|VULNERABILITY_REMOTE|SSH_PASSWORD_LOGIN\"}) == 1",
      "for": "900s",
      "labels": {
@@ -104,7 +104,7 @@
      }
     },
     {
-     "alert": "MembersNotAsked",
+     "alert": "HealthChecksStale",
      "expr": "time() - node_textfile_mtime_seconds{file=~\".*members.prom\"} > 600",
      "for": "60s",
      "labels": {
@@ -117,7 +117,7 @@
      }
     },
     {
-     "alert": "UpdatesNotInForce",
+     "alert": "RestartOverdue",
      "expr": "holdfast_member_fact{fact=\"outdated services\"} > 0",
      "for": "604800s",
      "labels": {
@@ -143,8 +143,8 @@
      }
     },
     {
-     "alert": "ExploitedHoleOpen",
-     "expr": "holdfast_member_fact{fact=\"exploited holes\"} > 0",
+     "alert": "VulnerabilityExploited",
+     "expr": "holdfast_member_fact{fact=\"exploited vulnerabilities\"} > 0",
      "for": "60s",
      "labels": {
       "severity": "critical",
@@ -156,8 +156,8 @@
      }
     },
     {
-     "alert": "RemoteHoleOpen",
-     "expr": "holdfast_member_fact{fact=\"remote holes\"} > 0",
+     "alert": "VulnerabilityRemote",
+     "expr": "holdfast_member_fact{fact=\"remote vulnerabilities\"} > 0",
      "for": "86400s",
      "labels": {
       "severity": "warning",

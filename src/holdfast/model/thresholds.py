@@ -1,0 +1,6 @@
+"""Thresholds that several components judge by. One that only one component uses is in its `readings.py`."""
+
+# Of its space: `holdfast status` warns from here on, and the alert DiskNearlyFull fires.
+DISK_NEARLY_FULL_PERCENT = 90
+# Automatic renewal starts 30 days before expiry and retries daily, so by now it has failed five times.
+CERTIFICATE_WARN_DAYS = 25
