@@ -23,7 +23,7 @@ def judge(host: str, facts: Facts, lists: Lists) -> Iterator[AuditFinding]:
     told = set()
     for source, version, vulnerabilities in urgent_vulnerabilities(facts.packages, facts.kernel, lists):
         told.add(source)
-        yield _vulnerabilities(host, source, version, vulnerabilities, lists)
+        yield _finding(host, source, version, vulnerabilities, lists)
     others = []
     for update in updates:
         if not update.security:
@@ -50,27 +50,18 @@ def urgent_vulnerabilities(
             yield source, version, urgent
 
 
-def _vulnerabilities(
-    host: str, source: str, version: str, vulnerabilities: list[Vulnerability], lists: Lists
-) -> AuditFinding:
-    used = [each for each in vulnerabilities if each.name in lists.exploited]
-    if used:
+def _finding(host: str, source: str, version: str, found: list[Vulnerability], lists: Lists) -> AuditFinding:
+    exploited = [each for each in found if each.name in lists.exploited]
+    if exploited:
         severity, what = Severity.CRITICAL, "has vulnerabilities that are known to be exploited"
-    elif any(each.remote for each in vulnerabilities):
+    elif any(each.remote for each in found):
         severity, what = Severity.HIGH, "has remotely exploitable vulnerabilities"
     else:
         severity, what = Severity.MEDIUM, "has known vulnerabilities"
-    names = several(
-        each.name for each in sorted(vulnerabilities, key=lambda each: (each not in used, not each.remote, each.name))
-    )
-    remedy = (
-        REMEDY
-        if any(each.has_update for each in vulnerabilities)
-        else "Debian has no update yet: stop or firewall the service"
-    )
-    return AuditFinding(
-        VULNERABILITIES, source, severity, f"{source} {what}", f"version {version}: {names}", remedy, (host,)
-    )
+    worst_first = sorted(found, key=lambda each: (each not in exploited, not each.remote, each.name))
+    evidence = f"version {version}: {several(each.name for each in worst_first)}"
+    remedy = REMEDY if any(each.has_update for each in found) else "Debian has no update yet: stop or firewall it"
+    return AuditFinding(VULNERABILITIES, source, severity, f"{source} {what}", evidence, remedy, (host,))
 
 
 def _third_party(host: str, facts: Facts, updated: set[str]) -> Iterator[AuditFinding]:
