@@ -107,7 +107,7 @@ def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() 
 def test_what_is_no_list_of_vulnerabilities_is_refused(data: bytes) -> None:
     with pytest.raises(ValueError, match="it "):
         read_vulnerabilities(data)
-    with pytest.raises(ValueError, match="no such catalogue"):
+    with pytest.raises(ValueError, match="not a catalogue"):
         read_exploited(data or b'{"vulnerabilities": 3}')
 
 

@@ -46,7 +46,7 @@ def read_vulnerabilities(data: bytes) -> Mapping[str, tuple[Vulnerability, ...]]
     try:
         lines = iter(zlib.decompress(data).decode().split("\n"))
         if next(lines) != FIRST_LINE:
-            raise ValueError("its first line is not that of a debsecan list")
+            raise ValueError("it is not a debsecan list")
         names = [line.partition(",")[0] for line in iter(lines.__next__, "")]
         found: dict[str, list[Vulnerability]] = {}
         for line in iter(lines.__next__, ""):
