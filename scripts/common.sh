@@ -84,9 +84,10 @@ install_locked() {
         shift
     done
     say "installing the Python packages (about a minute the first time)"
-    "${install[@]}" --require-hashes --only-binary :all: "${lists[@]}" >&2 &&
-        "${install[@]}" --no-build-isolation "$@" >&2 ||
-        die "pip could not install the Python packages (its own words are above)"
+    {
+        "${install[@]}" --require-hashes --only-binary :all: "${lists[@]}" &&
+            "${install[@]}" --no-build-isolation "$@"
+    } >&2 || die "pip could not install the Python packages (its own words are above)"
 }
 
 # Set $copy to a copy of the project to build from: what one build leaves behind would get into the next.

@@ -22,6 +22,7 @@ _IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILI
 # Options, not variables: engines that a program starts would inherit PYTHONSAFEPATH, and some have Python scripts.
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
+# shellcheck disable=SC2145  # The first argument completes the name of the module.
 PYTHONPATH={library} exec /usr/bin/python3 -P -B -m {start}"$@"
 """
 

@@ -6,7 +6,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 _ASK = (
-    f"echo triggers=$(systemctl is-active {ANNOUNCE}.path {ANNOUNCE}.timer {DRY_RUN}.timer); "
+    f'echo "triggers=$(systemctl is-active {ANNOUNCE}.path {ANNOUNCE}.timer {DRY_RUN}.timer | xargs)"; '
     f'for verb in announce dry-run; do [ ! -f {STATE}/$verb ] || printf "%s=%s\\n" $verb "$(cat {STATE}/$verb)"; done'
 )
 
