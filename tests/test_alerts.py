@@ -1,7 +1,7 @@
 """Alerts: who is told and how, which rules there are, and how members tell of themselves."""
 
 import json
-import re
+import sys
 from typing import Any
 
 import pytest
@@ -17,7 +17,7 @@ from holdfast.model.component import Neighbour
 from holdfast.model.member import Member
 from holdfast.model.parts import File, readable
 from holdfast.model.probes import Output, Reading, State, reading_of
-from holdfast.model.programs import _as_data
+from holdfast.model.programs import _as_data, with_imports
 from holdfast.model.warnings import Code
 from test_contract import SAMPLES, home, probes
 from test_contract import probe_of as probe_of_sample
@@ -90,16 +90,11 @@ def test_a_server_understands_an_answer_as_the_operator_does(component: str, sam
 
 
 def test_readers_need_nothing_that_is_not_on_a_server() -> None:
-    for path in house.COMPONENTS.glob("*/readings.py"):
-        ours = [line for line in path.read_text().splitlines() if line.startswith("from holdfast")]
-        needed = {re.sub(r"from holdfast\.model(?:\.| import )(\w+).*", r"\1", line) for line in ours}
-        sources = "".join(each.read_text() for each in path.parent.glob("*.py"))
-        assert needed <= {
-            "probes",
-            "thresholds",
-            "warnings",
-            *re.findall(r'shared\("holdfast\.model\.(\w+)"\)', sources),
-        }, path
+    readers = [f"holdfast.components.{path.parent.name}.readings" for path in house.COMPONENTS.glob("*/readings.py")]
+    shipped = {each for name in readers for each in with_imports(name)}
+    for name in shipped:
+        needed = {each.target for each in house.imports(house.modules()[name])} - shipped
+        assert {each.split(".")[0] for each in needed} <= sys.stdlib_module_names, name
 
 
 def test_what_a_member_says_is_one_line_of_metrics() -> None:

@@ -13,6 +13,7 @@ import pytest
 import holdfast.components
 import house
 import pages
+import pages_of_alerts
 from databases_page import databases_page
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design
@@ -76,9 +77,10 @@ def test_the_page_of_faults_is_fresh() -> None:
 
 def test_the_page_of_alerts_is_fresh() -> None:
     must_be_fresh(
-        ROOT / "docs/reference/alerts.md", pages.alerts_page(home("sitekeeper"), home("prometheus"), home("galera"))
+        ROOT / "docs/reference/alerts.md",
+        pages_of_alerts.alerts_page(home("sitekeeper"), home("prometheus"), home("galera")),
     )
-    must_be_fresh(ROOT / "docs/reference/warnings.md", pages.warnings_page())
+    must_be_fresh(ROOT / "docs/reference/warnings.md", pages_of_alerts.warnings_page())
 
 
 def test_every_exit_code_has_a_meaning() -> None:

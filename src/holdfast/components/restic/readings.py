@@ -52,15 +52,10 @@ def _without_state(answer: Mapping[str, Any], storages: Sequence[str]) -> list[s
 def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
     if first:
         # Nobody waits for it: it may take hours.
-        yield Code.NO_BACKUP_YET, "no files were saved yet"
+        yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
     if number := answer.get("damaged"):
-        yield (
-            Code.DATA_QUARANTINED,
-            (
-                f"{number} damaged files of the backups kept here were moved to {DAMAGED}; new backups are intact. "
-                "Remove that folder when you have seen it"
-            ),
-        )
+        moved = f"{number} damaged files of the local repository were moved to {DAMAGED}"
+        yield Code.DATA_QUARANTINED, f"{moved}; new backups are intact. Delete that folder to clear this warning"
 
 
 def _backups(note: Mapping[str, Any], now: int) -> Iterator[Warned]:

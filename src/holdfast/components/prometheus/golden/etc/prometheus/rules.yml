@@ -23,8 +23,8 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "applications on {{ $labels.host }} reach no database that takes writes",
-      "remedy": "holdfast status says whether the database is down or only the way from that host"
+      "what": "applications on {{ $labels.host }} cannot reach a database that accepts writes",
+      "remedy": "holdfast status shows whether the database is down, or only unreachable from that host"
      }
     }
    ]
@@ -43,7 +43,7 @@
      },
      "annotations": {
       "what": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
-      "remedy": "see to its power and network; if it is dead for good, put an empty server there: holdfast replace HOST"
+      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST"
      }
     },
     {
@@ -100,7 +100,7 @@
      },
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
-      "remedy": "nothing is broken yet; holdfast status shows it, too"
+      "remedy": "nothing is broken yet; holdfast status shows it too"
      }
     },
     {
@@ -112,7 +112,7 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "{{ $labels.host }} has not asked its members how they are for {{ $value | humanizeDuration }}",
+      "what": "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
       "remedy": "on that host: journalctl -u prometheus-members"
      }
     },
@@ -125,7 +125,7 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "{{ $value }} services of {{ $labels.host }} have run an older version than is installed for a week",
+      "what": "{{ $value }} services on {{ $labels.host }} have needed a restart for a week, to load their updates",
       "remedy": "holdfast apply restarts them, one member at a time"
      }
     },
@@ -138,7 +138,7 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "security updates have been open on {{ $labels.host }} for {{ $value }} days",
+      "what": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
       "remedy": "holdfast patch; holdfast status names the packages"
      }
     },
@@ -151,7 +151,7 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "{{ $labels.host }} has {{ $value }} holes that attackers are known to use",
+      "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
       "remedy": "holdfast patch; holdfast status names the packages"
      }
     },
@@ -164,7 +164,7 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "{{ $labels.host }} has {{ $value }} holes that can be reached over the network",
+      "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
       "remedy": "holdfast patch; holdfast status names the packages"
      }
     },
@@ -178,7 +178,7 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
-      "remedy": "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
      }
     },
     {
@@ -191,7 +191,7 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
-      "remedy": "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
      }
     },
     {
@@ -204,7 +204,7 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
-      "remedy": "find what grows: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
      }
     },
     {
@@ -217,7 +217,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value | humanizePercentage }} of its memory left",
-      "remedy": "find who takes it: ps aux --sort=-rss | head; before it runs out, the kernel kills a process"
+      "remedy": "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head"
      }
     }
    ]
@@ -235,7 +235,7 @@
      },
      "annotations": {
       "what": "{{ $labels.job }} has no leader: nobody can write",
-      "remedy": "holdfast status says why no member takes the lead"
+      "remedy": "holdfast status shows why no member is promoted"
      }
     },
     {
@@ -247,8 +247,8 @@
       "follows": "false"
      },
      "annotations": {
-      "what": "no replica of {{ $labels.job }} has every commit: the loss of one more server could cost data",
-      "remedy": "bring back a host with a replica; holdfast status says what keeps it away"
+      "what": "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
+      "remedy": "bring back a host with a replica; holdfast status shows why it is not replicating"
      }
     }
    ]
@@ -285,7 +285,7 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} cannot send alerts by {{ $labels.integration }}",
-      "remedy": "on that host: journalctl -u prometheus-alertmanager; then try it: holdfast alert test"
+      "remedy": "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test"
      }
     }
    ]
