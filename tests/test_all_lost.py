@@ -128,6 +128,7 @@ def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> facts.Facts:
     for name in ("DATA", "FORCED", "EMPTY", "SEED_WANTED", "SEED_NOTE"):
         monkeypatch.setattr(run, name, type(getattr(run, name))(tmp_path / name))
     monkeypatch.setattr(run, "polls", once)
+    monkeypatch.setattr(run, "states", lambda *_: {})
     told = dict.fromkeys(facts.Facts.__dataclass_fields__, "")
     known: dict[str, Any] = told | {
         "own": "a",
