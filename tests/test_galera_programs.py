@@ -6,6 +6,8 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
+from http.client import HTTPResponse
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,9 +19,10 @@ from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
 from holdfast.components.galera.service.standby import Heartbeat, Lineage
 from holdfast.components.galera.service.state import MemberState, Restore, Seeding, sparse
-from holdfast.host import records, sites
+from holdfast.host import peers, records, sites
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.model.site_state import Message, Report, SiteView, Term
+from test_peers import certified, one_call
 
 WRITER = MemberState(RUNS, "writer", state=4, members=("a", "b", "c"))
 REPLICA = replace(WRITER, role="replica")
@@ -201,6 +204,25 @@ def test_a_joiner_without_a_donor_is_restarted_unless_its_transfer_has_arrived(
     monkeypatch.setattr(status, "time", SimpleNamespace(monotonic=lambda: now_s + 20.0))
     member.reconcile()
     assert killed == ["77: waits for a state transfer, and no donor is left"] * is_killed
+
+
+@pytest.mark.usefixtures("killed")
+def test_routers_and_peers_are_answered_over_https(own: facts.Facts, tmp_path: Path) -> None:
+    member = status.Member(own, server())
+    member.reconcile()
+    listener = peers.Server(certified(tmp_path), partial(status.Page, member), 5.0, mutual=False)
+
+    def get(path: str) -> tuple[int, bytes]:
+        with one_call(listener) as address, peers.dial(address, "a", peers.anonymous(tmp_path), 5.0) as link:
+            link.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+            with HTTPResponse(link) as response:
+                response.begin()
+                return response.status, response.read()
+
+    assert [get(path)[0] for path in ("/writer", "/serves", "/replica")] == [200, 200, 503]
+    assert records.parse(MemberState, get("/state")[1]) == member.state()
+    records.write(own.leaving, facts.Leaving(time.monotonic() + 60.0))
+    assert get("/writer")[0] == 404
 
 
 # Switchover

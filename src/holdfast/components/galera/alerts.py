@@ -1,4 +1,4 @@
-"""What the members' figures say when the database is in danger, and what people see of them."""
+"""What the members' metrics say when the database is in danger, and what people see of them."""
 
 from holdfast.model.alert import Alert
 from holdfast.model.monitoring import Chart, Limit

@@ -12,7 +12,7 @@ MILESTONES = (
     Milestone("elect", UNIT, r"New cluster view|view\(view_id\(PRIM"),
     Milestone("promote", STATUS_UNIT, r"asked to be the next"),
 )
-# The server starts without data, and gets a copy of another member's.
+# The server starts without data, and gets a state transfer.
 _EMPTY = """
 systemctl kill --kill-whom=all --signal=KILL "$1"
 find /var/lib/mysql -mindepth 1 -delete

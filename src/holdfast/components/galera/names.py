@@ -2,7 +2,7 @@
 
 from holdfast.model.programs import LIBRARY
 
-PORT, GROUP_PORT, CHANGES_PORT, COPY_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
+PORT, GROUP_PORT, IST_PORT, SST_PORT, STATUS_PORT = 3306, 4567, 4568, 4444, 9200
 UNIT, STATUS_UNIT = "mariadb.service", "galera-status.service"
 ARBITRATOR_UNIT, ARBITRATOR_FOLDER = "galera-arbitrator.service", "galera-arbitrator"
 VOTE = f"/run/{ARBITRATOR_FOLDER}/vote.json"
@@ -31,7 +31,7 @@ SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "
 NOTE_FOLDER = "/var/lib/galera-archive"
 NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
 COPY_SOCKET = "/var/lib/mysql/.copies/open/socket"
-# Of the numbers that all members give a transaction; a member's own changes have another one.
+# The cluster's GTID domain; a member's own changes have another one.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"
 

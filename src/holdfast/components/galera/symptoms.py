@@ -51,7 +51,7 @@ SYMPTOMS = (
         Rank.SILENCE,
         r"failed to reach primary view",
         "MariaDB on {host} reached no other member that runs the cluster (ports 4567, 4568, 4444)",
-        "a firewall between them, or no majority: holdfast status says how the others are",
+        "a firewall between them, or no quorum: holdfast status says how the others are",
         unit=UNIT,
     ),
     Symptom(Rank.FOLLOWS, r"asked to be the next$", "{host} takes the writes", unit=STATUS_UNIT),

@@ -65,7 +65,7 @@ def seed(facts: Facts) -> None:
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
     until = f"it has all that was written until {utc(restorable_until(catalog, base))}"
-    unheard = "".join(f"; {place} did not answer, and may have newer data" for place in silent)
+    unheard = "".join(f"; {name} did not answer, and may have newer data" for name in silent)
     files.replace(SEEDED, f"the database comes from its backups: {until}{unheard}\n")
     job = Restore(SEED, since=str(time.time()), left=base.history, goal=RecoveryTarget(base.history))
     mark(job, RESTORES)

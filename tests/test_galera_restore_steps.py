@@ -1,0 +1,158 @@
+"""The steps of MariaDB's restore on one member: its journal, its data, and what is left when a step fails."""
+
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from holdfast.components.galera.service import facts, recovery_target, restore, store
+from holdfast.components.galera.service.decision import RESTORES, RUNS
+from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
+from holdfast.host import commands, files
+from holdfast.host.errors import Failed
+from test_galera_programs import member_a
+
+JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a", former="b")
+
+
+@dataclass
+class Host:
+    """Member a. ``calls``: each of systemctl, with the journal's phase then. ``refuses``: the verb that fails."""
+
+    facts: facts.Facts
+    data: Path
+    others: dict[str, MemberState] = field(default_factory=dict)
+    role: str = "writer"
+    refuses: str = ""
+    calls: list[str] = field(default_factory=list)
+
+    def systemctl(self, verb: str, *_: str, **__: float) -> commands.Result:
+        self.calls.append(f"{verb} while {facts.last_restore().phase or 'none'}")
+        return commands.Result("systemctl", int(verb == self.refuses))
+
+    def as_server(self, *argv: str) -> str:
+        if argv[0] == store.TOOL:
+            return ""
+        return commands.output([each.replace("sync -f", ":") for each in argv], 10.0)
+
+    def has(self) -> list[str]:
+        return [each.name for each in self.data.glob("[!.]*")]
+
+
+@pytest.fixture
+def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    """A member with the data "old", which has prepared the data "new"."""
+    found = Host(member_a(tmp_path), tmp_path / "data")
+    copies = found.data / ".copies"
+    for path in (found.data / "old", copies / "restored/new"):
+        files.replace(path, "")
+    for module, name in ((module, name) for module in (facts, restore) for name in ("RESTORE", "ENDED")):
+        monkeypatch.setattr(module, name, tmp_path / f"{name}.json")
+    for name, value in {
+        "COPIES": copies,
+        "COPY": copies / "restored",
+        "FORMER": copies / "former",
+        "LAST_VIEW": found.data / "gvwstate.dat",
+        "ARCHIVED": tmp_path / "archived",
+        "START_TIMEOUT_S": 0.0,
+        "as_server": found.as_server,
+        "copy_in": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
+        "states": lambda *_: found.others,
+        "state_of": lambda *_: MemberState(role=found.role),
+    }.items():
+        monkeypatch.setattr(restore, name, value)
+    monkeypatch.setattr(commands, "systemctl", found.systemctl)
+    monkeypatch.setattr(files, "flush", lambda *_: None)
+    return found
+
+
+def test_the_journal_is_ahead_of_every_start_and_a_finished_restore_is_not_undone(host: Host) -> None:
+    for step in (restore.hold, restore.finish, restore.finish, restore.undo):
+        step(host.facts, JOB)
+    assert host.calls == [
+        "stop while restores",
+        "start while restores",
+        "stop while restores",
+        "start while restored",
+    ]
+    assert (host.has(), facts.last_restore().phase, facts.ended_here(host.facts)) == (["new"], DONE, {"one"})
+
+
+def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
+    restore.hold(host.facts, JOB)
+    host.others["c"] = MemberState(RUNS)
+    with pytest.raises(Failed, match="c still serves"):
+        restore.finish(host.facts, JOB)
+    assert (host.has(), facts.last_restore().phase) == (["old"], RESTORES)
+
+
+def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> None:
+    restore.hold(host.facts, JOB)
+    host.refuses = "stop"
+    with pytest.raises(Failed, match="systemctl"):
+        restore.finish(host.facts, JOB)
+    assert (host.has(), facts.ended_here(host.facts)) == (["old"], set())
+
+
+def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host: Host) -> None:
+    restore.mark(replace(JOB, since="3.0"), DONE)
+    earlier = facts.last_restore()
+    restore.mark(JOB, PREPARED)
+    restore.hold(host.facts, JOB)
+    host.role = ""
+    with pytest.raises(Failed, match="goes on with the data that it had"):
+        restore.finish(host.facts, JOB)
+    assert (host.has(), facts.last_restore(), facts.ended_here(host.facts)) == (["old"], earlier, set())
+    assert host.calls[-1] == "start while done"
+
+
+def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:
+    restore.mark(JOB, PREPARED)
+    restore.undo(host.facts, JOB)
+    assert (host.calls, host.has(), facts.last_restore()) == ([], ["old"], Restore())
+    assert not restore.COPY.exists()
+
+
+def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(*_: object, **__: object) -> None:
+        raise Failed("the binlog cannot be read")
+
+    job, archived = replace(JOB, host="b", former="a"), host.data.parent / "archived"
+    monkeypatch.setattr(restore, "archive_binlogs", fails)
+    with pytest.raises(Failed, match="cannot be read"):
+        restore.hold(host.facts, job)
+    assert not archived.exists()
+    monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: {})
+    restore.hold(host.facts, job)
+    assert archived.read_text() == '{"since": "7.0"}'
+
+
+def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) -> list[Restore]:
+    serving = MemberState(RUNS, "writer", cluster="two", restore=last)
+    monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": serving})
+    return recovery_target.choices(member_a(Path("/")), wanted)
+
+
+def test_an_unfinished_restore_is_resumed_or_rolled_back_but_not_overtaken(monkeypatch: pytest.MonkeyPatch) -> None:
+    begun = replace(JOB, phase=RESTORED)
+    assert choices(monkeypatch, begun, "latest") == [begun]
+    assert choices(monkeypatch, begun, "undo") == [replace(begun, given_up=True)]
+    with pytest.raises(Failed, match="unfinished"):
+        choices(monkeypatch, begun, "before-drop")
+
+
+def test_a_restore_that_was_only_prepared_gives_way_on_the_same_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    (new,) = choices(monkeypatch, replace(JOB, wanted="before-drop", phase=PREPARED), "latest")
+    assert (new.host, new.phase, new.goal) == ("a", "", RecoveryTarget("two"))
+
+
+def test_undo_goes_to_the_end_of_the_history_that_the_last_restore_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    done = replace(JOB, phase=DONE, until="9.0")
+    (new,) = choices(monkeypatch, done, "undo")
+    assert (new.goal, new.left, new.at) == (RecoveryTarget("one"), "two", 9.0)
+    for last in (None, replace(done, wanted="seed")):
+        with pytest.raises(Failed, match="nothing to undo"):
+            choices(monkeypatch, last, "undo")
