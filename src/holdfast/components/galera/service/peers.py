@@ -1,7 +1,7 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Ask members for their state, as JSON over HTTPS."""
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 from holdfast.host import peers
 
@@ -11,8 +11,10 @@ from .state import MemberState
 TIMEOUT_S = 1.5
 
 
-def states(facts: Facts, names: Iterable[str]) -> dict[str, MemberState]:
+def states(facts: Facts, names: Collection[str]) -> dict[str, MemberState]:
     """Ask members at the same time; those that give no answer are left out."""
+    if not names:
+        return {}
     context = peers.anonymous(facts.tls)
 
     def ask(name: str) -> MemberState:

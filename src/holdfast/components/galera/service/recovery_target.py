@@ -55,7 +55,9 @@ def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
     if wanted == "before-drop":
         drop = ask("binlog_files", "drop")
         if not drop:
-            raise Failed("the binlog on this host has no dropped table or database: give the time with --to")
+            raise Failed(
+                "no dropped table or database was found in the binlog on the server: give the time with --to"
+            )
         return replace(
             new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
