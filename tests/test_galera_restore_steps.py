@@ -6,8 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from holdfast.components.galera.service import facts, recovery_target, restore, store
+from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, store
 from holdfast.components.galera.service.decision import RESTORES, RUNS
+from holdfast.components.galera.service.restore_journal import ended_here, last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
@@ -28,13 +29,16 @@ class Host:
     calls: list[str] = field(default_factory=list)
 
     def systemctl(self, verb: str, *_: str, **__: float) -> commands.Result:
-        self.calls.append(f"{verb} while {facts.last_restore().phase or 'none'}")
+        self.calls.append(f"{verb} while {last_restore().phase or 'none'}")
         return commands.Result("systemctl", int(verb == self.refuses))
 
     def as_server(self, *argv: str) -> str:
         if argv[0] == store.TOOL:
             return ""
         return commands.output([each.replace("sync -f", ":") for each in argv], 10.0)
+
+    def ended(self) -> set[str]:
+        return set(ended_here(self.facts))
 
     def has(self) -> list[str]:
         return [each.name for each in self.data.glob("[!.]*")]
@@ -47,7 +51,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     copies = found.data / ".copies"
     for path in (found.data / "old", copies / "restored/new"):
         files.replace(path, "")
-    for module, name in ((module, name) for module in (facts, restore) for name in ("RESTORE", "ENDED")):
+    for module, name in ((module, name) for module in (restore_journal, restore) for name in ("RESTORE", "ENDED")):
         monkeypatch.setattr(module, name, tmp_path / f"{name}.json")
     for name, value in {
         "COPIES": copies,
@@ -76,7 +80,7 @@ def test_the_journal_is_ahead_of_every_start_and_a_finished_restore_is_not_undon
         "stop while restores",
         "start while restored",
     ]
-    assert (host.has(), facts.last_restore().phase, facts.ended_here(host.facts)) == (["new"], DONE, {"one"})
+    assert (host.has(), last_restore().phase, host.ended()) == (["new"], DONE, {"one"})
 
 
 def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
@@ -84,7 +88,7 @@ def test_no_data_are_replaced_while_another_member_serves(host: Host) -> None:
     host.others["c"] = MemberState(RUNS)
     with pytest.raises(Failed, match="c still serves"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), facts.last_restore().phase) == (["old"], RESTORES)
+    assert (host.has(), last_restore().phase) == (["old"], RESTORES)
 
 
 def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> None:
@@ -92,25 +96,25 @@ def test_no_data_are_replaced_under_a_server_that_did_not_stop(host: Host) -> No
     host.refuses = "stop"
     with pytest.raises(Failed, match="systemctl"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), facts.ended_here(host.facts)) == (["old"], set())
+    assert (host.has(), host.ended()) == (["old"], set())
 
 
 def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host: Host) -> None:
     restore.mark(replace(JOB, since="3.0"), DONE)
-    earlier = facts.last_restore()
+    earlier = last_restore()
     restore.mark(JOB, PREPARED)
     restore.hold(host.facts, JOB)
     host.role = ""
     with pytest.raises(Failed, match="goes on with the data that it had"):
         restore.finish(host.facts, JOB)
-    assert (host.has(), facts.last_restore(), facts.ended_here(host.facts)) == (["old"], earlier, set())
+    assert (host.has(), last_restore(), host.ended()) == (["old"], earlier, set())
     assert host.calls[-1] == "start while done"
 
 
 def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:
     restore.mark(JOB, PREPARED)
     restore.undo(host.facts, JOB)
-    assert (host.calls, host.has(), facts.last_restore()) == ([], ["old"], Restore())
+    assert (host.calls, host.has(), last_restore()) == ([], ["old"], Restore())
     assert not restore.COPY.exists()
 
 

@@ -44,37 +44,9 @@ from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import backup_options
 from holdfast.model.task import Task, leaves
-from holdfast.model.templates import program, render
+from holdfast.model.templates import program, render, submodules
 
 PACKAGE = "galera_tool"
-MODULES = (
-    "__init__",
-    "accounts",
-    "arbitrate",
-    "archive",
-    "archive_progress",
-    "binlog",
-    "binlog_files",
-    "catalog",
-    "decision",
-    "facts",
-    "force",
-    "metrics",
-    "partial_restore",
-    "peers",
-    "recovery_target",
-    "reload",
-    "restore",
-    "restore_test",
-    "restored_copy",
-    "roles",
-    "run",
-    "seed",
-    "session",
-    "state",
-    "status",
-    "store",
-)
 # What `service/switchover.py` is called on servers. The name stays: apply also runs it on hosts with older files.
 SWITCHOVER = "handover"
 # `service/run.py` has the server look for programs there first.
@@ -108,8 +80,10 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
+    modules = {name.rpartition(".")[2] for name in submodules(f"{__package__}.service")}
+    unwanted = {"switchover", *(() if context.spec.sites else SITE_MODULES)}
     programs = (
-        *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
+        *package(__package__, PACKAGE, ("__init__", *sorted(modules - unwanted))),
         File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program(__package__, "switchover")),
     )
     tools = (*programs, launcher("galera-tool", f"{PACKAGE}."), File(FACTS, _facts(context)))

@@ -6,8 +6,6 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 
-from .state import Restore
-
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 SOCKET = "/run/mysqld/mysqld.sock"
@@ -18,14 +16,7 @@ COPIES = DATA / ".copies"
 UNFINISHED = ".sst"
 # Our `mariadb-backup` leaves it when all data of an SST have arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
-# Galera's record of the last primary component.
-LAST_VIEW = DATA / "gvwstate.dat"
 FORCED = Path("/run/mysqld/forced.json")
-# The journal of the last restore that began here. Root writes these three, and everybody may read them.
-RESTORE = Path("/var/lib/galera-archive/restore.json")
-# The `Restore` for which this member, as the last writer, has archived all its binlog.
-ARCHIVED = Path("/var/lib/galera-archive/handed-over.json")
-ENDED = Path("/var/lib/galera-archive/ended.json")
 # When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
 # second is there. Then the progress of the restore, and what the next apply says of it.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
@@ -38,8 +29,8 @@ class Facts:
 
     ``port``: for clients; ``status_port``: for `status.py`. ``tls``: the folder of the certificates.
     ``starting``: the `MemberState` of a member whose server does not answer yet. ``leaving``, ``seen``, ``ended``:
-    the files of `Leaving`, of `Seen`, and of what restores elsewhere have `Ended`. ``accounts``: user → passwords.
-    ``parameters``: the file with the variables that a reload sets.
+    the files of `Leaving`, of `Seen`, and of the histories that restores elsewhere have ended.
+    ``accounts``: user → passwords. ``parameters``: the file with the variables that a reload sets.
     ``domain``: the cluster's GTID domain. ``store``: the program that keeps backups, "" for
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
     whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
@@ -91,13 +82,6 @@ class Forced:
     without: frozenset[str] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """The histories that restores have ended."""
-
-    ended: frozenset[str] = frozenset()
-
-
 def facts_for_root(path: str) -> Facts:
     """Read the facts, for programs that open the backup repositories. Raises OSError, Malformed."""
     return records.read(Facts, Path(path))
@@ -109,13 +93,3 @@ def read_facts(path: str) -> Facts:
     # The folders that the server may write to are no place for root.
     commands.become(USER)
     return facts
-
-
-def last_restore() -> Restore:
-    """Return the last restore that began on this host."""
-    return records.read_or(Restore, RESTORE, Restore())
-
-
-def ended_here(facts: Facts) -> frozenset[str]:
-    """Return the histories that a restore has ended, as far as this host knows."""
-    return records.read_or(Ended, facts.ended, Ended()).ended | records.read_or(Ended, ENDED, Ended()).ended

@@ -55,9 +55,7 @@ def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
     if wanted == "before-drop":
         drop = ask("binlog_files", "drop")
         if not drop:
-            raise Failed(
-                "no dropped table or database was found in the binlog on the server: give the time with --to"
-            )
+            raise Failed("no dropped table or database was found in the binlog: give the time with --to")
         return replace(
             new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )

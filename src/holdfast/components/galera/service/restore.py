@@ -21,21 +21,11 @@ from holdfast.host.waiting import holds_within
 from .archive import archive_binlogs
 from .catalog import Entry, base_of
 from .decision import RESTORES, RUNS
-from .facts import (
-    ARCHIVED,
-    COPIES,
-    DATA,
-    ENDED,
-    LAST_VIEW,
-    RESTORE,
-    Ended,
-    Facts,
-    ended_here,
-    facts_for_root,
-    last_restore,
-)
+from .facts import COPIES, DATA, Facts, facts_for_root
 from .peers import state_of, states
+from .restore_journal import ARCHIVED, ENDED, RESTORE, ended_here, last_restore, write_ended
 from .restored_copy import copy_in, recover, stop
+from .run import LAST_VIEW
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
 
@@ -97,7 +87,7 @@ def put_in_place(facts: Facts, job: Restore) -> None:
     """Stop this member, and give it the restored data instead of its own. Raises Failed."""
     stop_server()
     in_copies(PUT_IN_PLACE)
-    records.write(ENDED, Ended(ended_here(facts) | {job.left}))
+    write_ended(ENDED, ended_here(facts) | {job.left})
 
 
 def hold(facts: Facts, job: Restore) -> None:
@@ -180,7 +170,7 @@ def roll_back(facts: Facts, job: Restore) -> str:
     if stopped:
         stop_server()
         in_copies(TAKE_BACK)
-        records.write(ENDED, Ended(ended_here(facts) - {job.left}))
+        write_ended(ENDED, ended_here(facts) - {job.left})
     if found.past and found.past.phase:
         records.write(RESTORE, sparse(found.past))
     else:

@@ -19,28 +19,16 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_last_view
-from .facts import (
-    DATA,
-    EMPTY,
-    FORCED,
-    LAST_VIEW,
-    RECEIVED,
-    SEED_NOTE,
-    SEED_WANTED,
-    UNFINISHED,
-    Ended,
-    Facts,
-    Forced,
-    ended_here,
-    last_restore,
-    read_facts,
-)
+from .facts import DATA, EMPTY, FORCED, RECEIVED, SEED_NOTE, SEED_WANTED, UNFINISHED, Facts, Forced, read_facts
 from .peers import states
+from .restore_journal import ended_here, last_restore, write_ended
 from .roles import REPLICA
 from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
 
 SERVER = "/usr/sbin/mariadbd"
 BOOTSTRAP = "--wsrep-new-cluster"
+# Galera's record of the last primary component.
+LAST_VIEW = DATA / "gvwstate.dat"
 # The script of an SST finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
 SST_PROGRAMS = "/usr/local/lib/holdfast/galera-sst"
 # As Debian does when the package is installed.
@@ -193,7 +181,7 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
     if decision.act == "join":
         # It is sure now that the cluster goes on with the restored data.
         running = [each for each in answers.values() if each.phase == RUNS]
-        records.write(facts.ended, Ended(own.ended | ended_by(running)))
+        write_ended(facts.ended, own.ended | ended_by(running))
         return donors(found)
     # The person may have forced it on another host.
     forced = any(each.without for each in answers.values())

@@ -18,9 +18,10 @@ from holdfast.model.backup_schedule import utc
 
 from .catalog import last_backup, restorable_until
 from .decision import READY, RESTORES
-from .facts import EMPTY, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root, last_restore
+from .facts import EMPTY, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root
 from .peers import state_of
 from .restore import FORMER, get_data, mark, put_in_place, start_server
+from .restore_journal import last_restore
 from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
 from .store import as_server, read_catalog
 

@@ -24,9 +24,10 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
-from .facts import ARCHIVED, DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, ended_here, last_restore, read_facts
+from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, read_facts
 from .metrics import QUERY, page
 from .peers import states
+from .restore_journal import ARCHIVED, ended_here, last_restore
 from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
 from .state import MemberState, Restore, sparse
