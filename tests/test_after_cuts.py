@@ -138,7 +138,7 @@ def test_a_writer_that_a_cut_has_stopped_still_hands_its_log_over(handed_over: s
         a: read_member(Output(7, "") if handed_over is None else Output(0, json.dumps(writer))),
         b: read_member(Output(0, json.dumps({"phase": recovery.HELD, "why": "", "restore": note}))),
     }
-    assert [each.host for each in recovery._hold(contexts[0], contexts[1], note).late(readings)] == late
+    assert [each.host for each in recovery._hold(contexts[0], contexts[1], note).pending(readings)] == late
 
 
 @pytest.mark.parametrize(

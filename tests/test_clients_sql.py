@@ -267,7 +267,7 @@ def test_a_replica_is_read_when_it_has_replayed_everything() -> None:
     slow = Database(replayed_after=2)
 
     async def play() -> tuple[dict[str, int], dict[str, str]]:
-        return await from_every_member(FakeDoor(Database(), slow), number_of_rows, limit_s=10)
+        return await from_every_member(FakeDoor(Database(), slow), number_of_rows, timeout_s=10)
 
     found, missing = asyncio.run(play())
     assert set(found) == {"db@a", "db@b"}
@@ -281,7 +281,7 @@ async def number_of_rows(session: SqlSession) -> int:
 
 def test_a_member_that_does_not_answer_is_missing_with_the_reason() -> None:
     async def play() -> tuple[dict[str, int], dict[str, str]]:
-        return await from_every_member(FakeDoor(Database(), Database(down=True)), number_of_rows, limit_s=0.1)
+        return await from_every_member(FakeDoor(Database(), Database(down=True)), number_of_rows, timeout_s=0.1)
 
     found, missing = asyncio.run(play())
     assert set(found) == {"db@a"}
@@ -290,7 +290,7 @@ def test_a_member_that_does_not_answer_is_missing_with_the_reason() -> None:
 
 def test_without_a_leader_nothing_can_be_read_back() -> None:
     with pytest.raises(LoadError, match="connection refused"):
-        asyncio.run(at_leader(FakeDoor(Database(down=True)), number_of_rows, limit_s=0.1))
+        asyncio.run(at_leader(FakeDoor(Database(down=True)), number_of_rows, timeout_s=0.1))
 
 
 # The registers

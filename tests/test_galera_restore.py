@@ -59,7 +59,7 @@ def test_a_resumed_restore_archives_the_binlog_with_the_last_commit(
     holds = [task for task in recovery.restore(contexts, readings, moment) if "hold" in task.argv]
     archives = [task for task in holds if json.loads(task.argv[-1])["former"] == task.member.host]
     assert "".join(task.member.host for task in archives) == archiving
-    assert all(task.late(readings) for task in archives)
+    assert all(task.pending(readings) for task in archives)
     assert holds[-1] is archives[-1] or archiving == "ab"
 
 

@@ -338,7 +338,7 @@ def test_healing_gives_up_after_the_limit_and_say_where() -> None:
     times = iter(range(0, 1000, 10))
 
     async def story() -> None:
-        injector = Injector(connect, limit_s=15, clock=lambda: float(next(times)))
+        injector = Injector(connect, timeout_s=15, clock=lambda: float(next(times)))
         await injector.inject(an_injection("a"), "x", 30)
         places["a"].refuses = "heal"
         with pytest.raises(InjectionError, match="a: x not undone after 20 s: it is stuck"):
@@ -352,7 +352,7 @@ def test_the_hypervisor_is_healed_before_the_hosts() -> None:
     places, journal, connect = a_world(HYPERVISOR, "a", "b")
 
     async def story() -> None:
-        injector = Injector(connect, limit_s=-1)
+        injector = Injector(connect, timeout_s=-1)
         for place in ("a", HYPERVISOR, "b"):
             await injector.inject(an_injection(place), "x", 30)
         await injector.inject(Injection("a", (("kill",),), (), ()), "over", 30)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holdfast.cli.common import parse_time
-from holdfast.cli.restore import entered, refuse_unreachable
+from holdfast.cli.restore import refuse_unreachable, ssh_command
 from holdfast.components.postgres.operations import read_moments
 from holdfast.components.postgres.service import dropped_tables, recovery_target, start
 from holdfast.components.postgres.service.dropped_tables import last_drop, spans
@@ -22,7 +22,7 @@ from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.restore import Moment, NoMomentError
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.runner.operation import Operation, open_copy, prove, restoration
 from holdfast.wire.base import Address
@@ -210,8 +210,8 @@ def design() -> Design:
     return make_design(parse(CLUSTER, "cluster.yaml", lambda *_: "0" * 64))
 
 
-def moment(begun: datetime | None = None, **more: Any) -> Moment:
-    return Moment(NOW, "", begun, json.dumps({"to": ["latest"], "wanted": "latest", "leads": "", **more}))
+def moment(begun: datetime | None = None, **more: Any) -> RecoveryTarget:
+    return RecoveryTarget(NOW, "", begun, json.dumps({"to": ["latest"], "wanted": "latest", "leads": "", **more}))
 
 
 def member(host: str) -> Member:
@@ -232,7 +232,7 @@ HELD = Reading(State.DOWN, facts={"held": "b", "archived": "all WAL"})
 BEFORE = readings(a=runs("leader", 4), b=runs("sync standby", 4), c=runs("replica", 4))
 
 
-def planned(now: dict[Member, Reading], *moments: Moment) -> tuple[Moment, Operation]:
+def planned(now: dict[Member, Reading], *moments: RecoveryTarget) -> tuple[RecoveryTarget, Operation]:
     return restoration(design(), "postgres", "restore", moments, now, frozenset())
 
 
@@ -253,7 +253,7 @@ def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> No
     tasks = [step for step in operation.steps if isinstance(step, Task)][:4]
 
     def left(**members: Reading) -> list[int]:
-        return [number for number, task in enumerate(tasks) if tuple(task.late(readings(**members)))]
+        return [number for number, task in enumerate(tasks) if tuple(task.pending(readings(**members)))]
 
     assert left(a=runs("leader", 4), b=HELD, c=runs("replica", 4)) == [1, 2, 3]
     assert left(a=HELD, b=HELD, c=HELD) == [3]
@@ -278,7 +278,7 @@ def test_an_interrupted_restore_goes_on_before_a_new_one_begins() -> None:
 def test_a_leader_that_was_elected_in_the_middle_of_a_restore_is_stopped_too() -> None:
     now = readings(a=HELD, b=HELD, c=runs("leader", 5))
     _, operation = planned(now, moment(begun=NOW, host="b", former="a", before=4))
-    left = [step for step in operation.steps[:4] if isinstance(step, Task) and tuple(step.late(now))]
+    left = [step for step in operation.steps[:4] if isinstance(step, Task) and tuple(step.pending(now))]
     assert [(each.member.name, each.argv[-2]) for each in left] == [("postgres@c", "hold"), ("postgres@a", "restore")]
     assert {"former": "c", "before": 5}.items() <= json.loads(left[0].argv[-1]).items()
 
@@ -292,7 +292,7 @@ def test_a_restore_that_has_not_ended_can_be_given_up() -> None:
 
 
 def test_a_search_without_success_says_why() -> None:
-    with pytest.raises(NoMomentError, match="nothing was restored here yet"):
+    with pytest.raises(NoRecoveryTargetError, match="nothing was restored here yet"):
         read_moments(Output(1, stderr="nothing was restored here yet, so there is nothing to undo\n"))
 
 
@@ -315,14 +315,14 @@ def test_a_restore_test_runs_on_a_healthy_replica_whatever_else_the_hosts_lead()
 
 
 def test_a_copy_is_made_where_nobody_leads() -> None:
-    wanted = Moment(NOW, "", None, "", ("time", "2026-12-18 14:00:00+00"))
+    wanted = RecoveryTarget(NOW, "", None, "", ("time", "2026-12-18 14:00:00+00"))
     copy = open_copy(design(), "postgres", wanted, NOW, BEFORE, frozenset({"b"}))
     assert copy.task.member == Member("pgbackrest", "c")
     assert copy.task.argv[1:] == ("open", "postgres", "time", "2026-12-18 14:00:00+00")
     assert copy.enter[-1] == "/var/run/postgresql/shop-copy"
-    assert tuple(copy.task.late(readings()))
+    assert tuple(copy.task.pending(readings()))
     opened = Reading(State.OK, facts={"copy of postgres": f"{NOW.timestamp() + 1:.0f}"})
-    assert not tuple(copy.task.late({copy.task.member: opened}))
+    assert not tuple(copy.task.pending({copy.task.member: opened}))
 
 
 @pytest.mark.parametrize(
@@ -346,7 +346,7 @@ def test_a_moment_tells_the_archive_what_to_give(more: dict[str, Any], target: t
     ],
 )
 def test_the_line_that_opens_a_copy_can_be_pasted(user: str, port: int, key: Path | None, line: str) -> None:
-    assert entered(Address("b", "10.5.0.2", port, user, key, Path("known")), ("psql", "-h", "/a b")) == line
+    assert ssh_command(Address("b", "10.5.0.2", port, user, key, Path("known")), ("psql", "-h", "/a b")) == line
 
 
 # What comes back of it

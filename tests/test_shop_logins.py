@@ -128,7 +128,7 @@ def test_who_waits_for_a_login_takes_what_comes_back_meanwhile(monkeypatch: pyte
         waiting = asyncio.create_task(database._connect(1.0, time.monotonic()))
         await asyncio.sleep(0.01)
         back = Session(line, time.monotonic())
-        await database._give_back(back)
+        await database._restore_part(back)
         database._logins.release()
         assert await waiting is back
         assert database._logins._value == 1

@@ -112,8 +112,8 @@ NORTH, SOUTH = Term(1, "north"), Term(2, "south")
 def test_a_switch_that_is_given_again_goes_on_with_its_term() -> None:
     (first,), (again,) = to_south(seen(NORTH, "a")), to_south(seen(SOUTH, ""))
     assert first.argv == again.argv
-    assert first.late(seen(SOUTH, ""))
-    assert not first.late(seen(SOUTH, "z"))
+    assert first.pending(seen(SOUTH, ""))
+    assert not first.pending(seen(SOUTH, "z"))
 
 
 def test_a_planned_switch_needs_everybody_and_a_standby_that_is_up_to_date() -> None:
@@ -126,7 +126,7 @@ def test_a_planned_switch_needs_everybody_and_a_standby_that_is_up_to_date() -> 
 def test_a_lost_site_that_still_answers_is_stopped_first() -> None:
     fence, promote = to_south(seen(NORTH, "a", "abc") | seen(NORTH, "", "z"), lost=True)
     assert (fence.member.host, promote.member.host) == ("a", "z")
-    assert fence.late(seen(SOUTH, "a", "abc"))
+    assert fence.pending(seen(SOUTH, "a", "abc"))
     assert "until 1970-01-01 00:01:39.000 UTC" in promote.why
 
 

@@ -91,7 +91,7 @@ def test_what_a_probe_has_started_ends_with_it(monkeypatch: pytest.MonkeyPatch, 
     argv = ("sh", "-c", 'sleep 60 & echo $! > "$0"; wait', str(child))
     assert processes.run(list(argv), 1.0).exit_code == 124
     assert ends(child.read_text().strip())
-    assert probing.answer(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).late
+    assert probing.answer(Probe("p", argv, lambda _: SILENT, timeout_s=1.0)).timed_out
     assert ends(child.read_text().strip())
 
 

@@ -27,7 +27,7 @@ class GoneError(Exception):
 @pytest.mark.long
 def test_a_long_task_goes_on_without_its_operator_and_is_found_again(cluster: LabCluster) -> None:
     member = cluster.design.of("postgres")[0]
-    task = Task(member, ("sh", "-c", LONG), "a long task", "to see it end", "", late=lambda _: [member])
+    task = Task(member, ("sh", "-c", LONG), "a long task", "to see it end", "", pending=lambda _: [member])
 
     def carry_out(when_told: str, do: Callable[[], object]) -> None:
         """Carry the task out; as soon as these words are told, do something."""

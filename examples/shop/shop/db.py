@@ -133,7 +133,7 @@ class Database:
                 await session.connection.close()
                 raise
             finally:
-                await self._give_back(session)
+                await self._restore_part(session)
         finally:
             self._slots.release()
 
@@ -214,7 +214,7 @@ class Database:
         else:
             login.result().connection.pgconn.finish()
 
-    async def _give_back(self, session: Session) -> None:
+    async def _restore_part(self, session: Session) -> None:
         if self._good(session):
             session.proved_s = time.monotonic()
             self._idle.append(session)

@@ -1,4 +1,4 @@
-"""The verb that brings data back to an earlier moment."""
+"""The verb for point-in-time recovery."""
 
 import asyncio
 import shlex
@@ -28,7 +28,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.guarantees import Feature
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
-from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, Moment
+from holdfast.model.restore import BEFORE_DROP, LATEST, UNDO, RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
@@ -37,10 +37,10 @@ from holdfast.runner.operation import (
     NO_BACKUPS,
     MatchRelease,
     Operation,
-    files_back,
-    give_back,
     open_copy,
     restoration,
+    restore_files,
+    restore_part,
 )
 from holdfast.views.changes import step_lines
 from holdfast.wire.base import Address
@@ -95,19 +95,19 @@ def restore(
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    if files := files_back(design, layer, wanted, missing, datetime.now(UTC), cluster.without):
+    if files := restore_files(design, layer, wanted, missing, datetime.now(UTC), cluster.without):
         if beside or table or database or wanted == BEFORE_DROP:
             raise UsageError(f"{layer} has files: say --to, --latest or --undo, and --missing if only some are gone")
         command = ("restore", "--layer", layer, *words, *(("--missing",) if missing else ()))
-        _bring_files_back(cluster, shlex.join(command), files, layer, wanted, keep_release, yes)
+        _restore_files(cluster, shlex.join(command), files, layer, wanted, keep_release, yes)
         return
     if missing:
         raise UsageError(f"--missing is for files, and {layer} is not an application with files")
     asked = ("restore", "--layer", layer, *words, *((KEEP,) if keep_release else ()))
-    _bring_data_back(cluster, layer, asked, wanted, beside, (database, table), keep_release, yes)
+    _restore_data(cluster, layer, asked, wanted, beside, (database, table), keep_release, yes)
 
 
-def _bring_data_back(
+def _restore_data(
     cluster: Cluster,
     layer: str,
     asked: tuple[str, ...],
@@ -123,9 +123,9 @@ def _bring_data_back(
     kept = asyncio.run(cluster.backups(thorough=beside or any(part)))
     refuse_unreachable(wanted, [each for each in kept if each.database == layer])
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
-    moments = asyncio.run(cluster.search(engine, wanted, readings))
+    targets = asyncio.run(cluster.search(engine, wanted, readings))
     if beside:
-        _restore_beside(cluster, engine, shlex.join((*asked, "--beside")), moments[-1], readings, yes)
+        _restore_beside(cluster, engine, shlex.join((*asked, "--beside")), targets[-1], readings, yes)
         return
     if any(part):
         options = (f"--{name}={word}" for name, word in zip(("database", "table"), part, strict=True) if word)
@@ -133,25 +133,25 @@ def _bring_data_back(
         what = (database, table) if table else (database,)
         # Data that are there stay as they are, and know their release. Those of a database that was gone may not.
         fits = () if table else release_steps(cluster, engine, None, keep_release)
-        _give_back(cluster, engine, command, moments[-1], what, readings, fits, yes)
+        _restore_part(cluster, engine, command, targets[-1], what, readings, fits, yes)
         return
-    fits = release_steps(cluster, engine, moments[-1].at, keep_release)
-    moment, operation = restoration(design, engine, shlex.join(asked), moments, readings, cluster.without, fits)
+    fits = release_steps(cluster, engine, targets[-1].at, keep_release)
+    target, operation = restoration(design, engine, shlex.join(asked), targets, readings, cluster.without, fits)
     if guarantees := design.components[engine].rules.guarantees:
         given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
         for limit in given.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
-    _restore_all(cluster, operation, moment, layer, yes)
+    _restore_all(cluster, operation, target, layer, yes)
 
 
-def _restore_all(cluster: Cluster, operation: Operation, moment: Moment, layer: str, yes: bool) -> None:
-    say(consequence(moment, layer))
+def _restore_all(cluster: Cluster, operation: Operation, target: RecoveryTarget, layer: str, yes: bool) -> None:
+    say(consequence(target, layer))
     show_and_perform(cluster, operation, yes)
     back = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {back}. Next: holdfast status")
 
 
-def _bring_files_back(
+def _restore_files(
     cluster: Cluster, command: str, files: tuple[Task, ...], layer: str, wanted: str, keep_release: bool, yes: bool
 ) -> None:
     at = None if wanted in (LATEST, UNDO) else datetime.fromisoformat(wanted)
@@ -161,39 +161,39 @@ def _bring_files_back(
 
 
 def _restore_beside(
-    cluster: Cluster, engine: str, command: str, moment: Moment, readings: Mapping[Member, Reading], yes: bool
+    cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
-    _refuse_unfinished(moment)
-    copy = open_copy(cluster.design, engine, moment, datetime.now(UTC), readings, cluster.without)
-    say(f"the copy is of {described(moment)}")
+    _refuse_unfinished(target)
+    copy = open_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
+    say(f"the copy is of {described(target)}")
     show(step_lines(copy.task))
     perform(cluster, Operation(command, (copy.task,)), yes)
     address = address_of(cluster.file, cluster.design.spec, copy.task.member.host)
-    say(f"done: the copy is running. Connect to it with\n  {entered(address, copy.enter)}")
+    say(f"done: the copy is running. Connect to it with\n  {ssh_command(address, copy.enter)}")
 
 
-def _give_back(
+def _restore_part(
     cluster: Cluster,
     engine: str,
     command: str,
-    moment: Moment,
+    target: RecoveryTarget,
     part: tuple[str, ...],
     readings: Mapping[Member, Reading],
     fits: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
-    _refuse_unfinished(moment)
-    task = give_back(cluster.design, engine, moment, part, datetime.now(UTC), readings)
-    say(f"as it was at {described(moment)}")
+    _refuse_unfinished(target)
+    task = restore_part(cluster.design, engine, target, part, datetime.now(UTC), readings)
+    say(f"as it was at {described(target)}")
     show_and_perform(cluster, Operation(command, (task, *fits)), yes)
 
 
-def _refuse_unfinished(moment: Moment) -> None:
-    if not moment.target:
+def _refuse_unfinished(target: RecoveryTarget) -> None:
+    if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 
 
-def entered(where: Address, command: tuple[str, ...]) -> str:
+def ssh_command(where: Address, command: tuple[str, ...]) -> str:
     """Return the line by which a person runs a command as root on a host, with a terminal."""
     port = ("-p", str(where.port)) if where.port != 22 else ()
     key = ("-i", str(where.key)) if where.key else ()
@@ -208,8 +208,8 @@ def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime)
         raise UsageError("choose one recovery target: --to '2026-12-18 14:03:00', --before-drop, --latest or --undo")
     if given:
         return given[0], (f"--{given[0]}",)
-    moment = parse_time("--to", to, now).isoformat()
-    return moment, ("--to", moment)
+    at = parse_time("--to", to, now).isoformat()
+    return at, ("--to", at)
 
 
 def _engine(design: Design, layer: str) -> str:
@@ -228,29 +228,29 @@ def refuse_unreachable(wanted: str, places: list[Backups]) -> None:
     if not oldest:
         raise RunError("\n".join(f"{each.place} has no backup: {each.problem}" for each in places))
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
-        raise RunError(f"the oldest backup is from {both(min(oldest))}: nothing before it can be restored")
+        raise RunError(f"the oldest backup is from {local_and_utc(min(oldest))}: nothing before it can be restored")
 
 
-def consequence(moment: Moment, layer: str) -> str:
-    """Say which moment it is, and what that costs."""
-    begun = f"continuing the restore begun at {both(moment.begun)}: " if moment.begun else ""
-    goes = f"{begun}{layer} goes back to {described(moment)}"
-    if moment.at is None:
+def consequence(target: RecoveryTarget, layer: str) -> str:
+    """Say which recovery target it is, and what that costs."""
+    begun = f"continuing the restore begun at {local_and_utc(target.begun)}: " if target.begun else ""
+    goes = f"{begun}{layer} goes back to {described(target)}"
+    if target.at is None:
         return goes
-    ago = datetime.now(UTC) - moment.at
+    ago = datetime.now(UTC) - target.at
     return f"{goes}\nwhat was written since then ({_long(ago.total_seconds())}) will be removed; the backups keep it"
 
 
-def described(moment: Moment) -> str:
-    """Say which moment it is."""
-    if moment.at is None:
+def described(target: RecoveryTarget) -> str:
+    """Say which recovery target it is."""
+    if target.at is None:
         return "the newest state that the backups have"
-    return both(moment.at) + (f", right before {moment.what}" if moment.what else "")
+    return local_and_utc(target.at) + (f", right before {target.what}" if target.what else "")
 
 
-def both(moment: datetime) -> str:
+def local_and_utc(when: datetime) -> str:
     """Return a moment in this computer's time zone, and in UTC where that is another one."""
-    local, utc = moment.astimezone(), moment.astimezone(UTC)
+    local, utc = when.astimezone(), when.astimezone(UTC)
     here = f"{local:%Y-%m-%d %H:%M:%S.%f %Z}"
     return here if local.utcoffset() == utc.utcoffset() else f"{here} ({utc:%H:%M:%S} UTC)"
 

@@ -278,15 +278,15 @@ class _Drill:
 
     async def _guard(self) -> None:
         """The stop condition: too long without any acknowledged write; without any read where nobody writes."""
-        begun_s, limit_s = self.clock(), self.environment.stop_s
+        begun_s, timeout_s = self.clock(), self.environment.stop_s
         while True:
             await self._watch(POLL_S, "in force")
             # A cache that goes on does not make up for a shop that takes no orders.
             written = self._seen(*WRITE_PATHS) or self._seen(*CACHE_PATHS)
             counted = written or self._seen(*READ_PATHS)
-            if counted and self.clock() - max([begun_s, *map(_last_s, counted.values())]) > limit_s:
+            if counted and self.clock() - max([begun_s, *map(_last_s, counted.values())]) > timeout_s:
                 what = "write was acknowledged" if written else "page could be read"
-                self.stopped = f"stopped: no {what} for {limit_s:g} s"
+                self.stopped = f"stopped: no {what} for {timeout_s:g} s"
                 self.say(self.stopped)
                 self.stop.set()
                 return
@@ -302,16 +302,16 @@ class _Drill:
 
     async def _until_whole(self) -> float | None:
         """Return how long after healing the cluster is healthy and clients are well; None when it takes too long."""
-        limit_s = self.scenario.settle_s + READY_S
+        timeout_s = self.scenario.settle_s + READY_S
         before, fresh = self.monitor.status, 0
-        while self.clock() - self.healed_s < limit_s:
+        while self.clock() - self.healed_s < timeout_s:
             if (status := self.monitor.status) is not before:
                 before, fresh = status, fresh + 1
             # The first status after healing may have been asked before it.
             if fresh >= 2 and status is not None and self._is_good(status, self.healed_s) and self._steady():
                 return self.clock() - self.healed_s
             await self._watch(POLL_S, f"coming back: {what_is_wrong(status)}")
-        self.say(f"not whole after {limit_s:.0f} s: {what_is_wrong(self.monitor.status)}")
+        self.say(f"not recovered after {timeout_s:.0f} s: {what_is_wrong(self.monitor.status)}")
         return None
 
     def _steady(self) -> bool:

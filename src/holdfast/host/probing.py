@@ -30,7 +30,9 @@ def answers(probes: Sequence[Probe]) -> list[Output]:
     # All at once: however many hang, whoever asked this host still gets its answer.
     with ThreadPoolExecutor(len(probes) or 1) as pool:
         return list(
-            pool.map(lambda probe, said: answer(probe, RETRY_TIMEOUT_FACTOR) if said.late else said, probes, first)
+            pool.map(
+                lambda probe, said: answer(probe, RETRY_TIMEOUT_FACTOR) if said.timed_out else said, probes, first
+            )
         )
 
 

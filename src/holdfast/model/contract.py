@@ -19,7 +19,7 @@ from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part
 from holdfast.model.probes import Probe, Reading, Watch
 from holdfast.model.recipe import Recipe
-from holdfast.model.restore import Moment, Prepared, Search
+from holdfast.model.restore import Prepared, RecoveryTarget, Search
 from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
@@ -122,8 +122,8 @@ class BackupTasks:
       left out on purpose are not among them. ``prove(context, asked)``: restores one beside a database of this host,
       and reads it.
     - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
-    - ``give_back(context, database, target, part, asked)``: brings a part of it back into the running database.
-    - ``bring_back(context, layer, wanted, missing, asked)``: brings back the files that an application had on a host.
+    - ``restore_part(context, database, target, part, asked)``: restores a part into the running database.
+    - ``restore_files(context, layer, wanted, missing, asked)``: brings back the files that an application had on a host.
     - ``state_copies``: where the cluster's own state is kept outside of it.
 
     All that are asked about one context return None when its member has nothing to do.
@@ -133,8 +133,8 @@ class BackupTasks:
     back_up: Callable[[tuple[Context, ...], datetime], tuple[Task, ...]] | None = None
     prove: Callable[[Context, datetime], Task | None] | None = None
     open_copy: Callable[[Context, str, tuple[str, ...], datetime], Copy | None] | None = None
-    give_back: Callable[[Context, str, tuple[str, ...], tuple[str, ...], datetime], Task | None] | None = None
-    bring_back: Callable[[Context, str, str, bool, datetime], Task | None] | None = None
+    restore_part: Callable[[Context, str, tuple[str, ...], tuple[str, ...], datetime], Task | None] | None = None
+    restore_files: Callable[[Context, str, str, bool, datetime], Task | None] | None = None
     state_copies: Callable[[Spec, Layer], tuple[StateCopy, ...]] = lambda _spec, _layer: ()
 
 
@@ -146,7 +146,7 @@ class Recovery:
     """
 
     search: Callable[[Context, str], Search]
-    restore: Callable[[tuple[Context, ...], Mapping[Member, Reading], Moment], tuple[Task, ...]]
+    restore: Callable[[tuple[Context, ...], Mapping[Member, Reading], RecoveryTarget], tuple[Task, ...]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ class Output:
     stderr: str = ""
 
     @property
-    def late(self) -> bool:
+    def timed_out(self) -> bool:
         """Whether time ran out: ours and that of timeout(1), or curl's own."""
         return self.exit_code in (124, 28)
 
@@ -123,7 +123,7 @@ _OLD_PROBE = "after an update of Holdfast, holdfast apply brings the servers up 
 
 def reading_of(probe: Probe, output: Output) -> Reading:
     """Return what the answer of a probe means, and what helps; one that is late or cannot be read is unknown."""
-    if output.late:
+    if output.timed_out:
         return _timed_out(probe)
     try:
         found = probe.read(output)

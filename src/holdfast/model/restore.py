@@ -1,4 +1,4 @@
-"""Moments that data can go back to, as an engine finds them."""
+"""Recovery targets of point-in-time recovery, as an engine finds them."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -7,28 +7,28 @@ from datetime import datetime
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
 
-# What may be wanted instead of a moment: the newest there is, the state before the last restore, and the one before
+# Recovery targets other than a time: the newest there is, the state before the last restore, and the one before
 # something was dropped.
 LATEST, UNDO, BEFORE_DROP = "latest", "undo", "before-drop"
 
 
-class NoMomentError(KnownError):
-    """There is no such moment; the message says why, and what to write instead."""
+class NoRecoveryTargetError(KnownError):
+    """The recovery target cannot be found; the message says why, and what to write instead."""
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
-    """A moment to go back to. ``at``: None for the newest; ``what`` happened then, "" if nothing is known.
+class RecoveryTarget:
+    """The point to restore to. ``at``: None for the newest; ``what`` happened then, "" if nothing is known.
 
-    ``begun``: when somebody has begun to go back to it. ``note``: what the engine has to remember of it.
-    ``target``: what its archive is told to give it; nothing while a restore is given up.
+    ``begun``: when a restore to it was begun. ``note``: what the engine has to remember of it.
+    ``arguments``: how the engine's backup program is asked for it; none while a restore is being abandoned.
     """
 
     at: datetime | None
     what: str
     begun: datetime | None
     note: str
-    target: tuple[str, ...] = ()
+    arguments: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +46,12 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """A command, run as root on a member's host, that finds the moment that is wanted.
+    """A command, run as root on a member's host, that finds the recovery target that is wanted.
 
-    ``read`` returns one moment that was begun, if there is one, and the one that is wanted now, if it can be told.
-    Raises NoMomentError.
+    ``read`` returns the target of an unfinished restore, if any, and the one that is wanted now, if it can be told.
+    Raises NoRecoveryTargetError.
     """
 
     argv: tuple[str, ...]
-    read: Callable[[Output], tuple[Moment, ...]]
+    read: Callable[[Output], tuple[RecoveryTarget, ...]]
     timeout_s: float = 120.0

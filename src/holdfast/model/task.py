@@ -7,8 +7,8 @@ from datetime import datetime
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading
 
-# Which members are still late, as they are read.
-Late = Callable[[Mapping[Member, Reading]], Iterable[Member]]
+# Which members a task still waits for, given their readings.
+Pending = Callable[[Mapping[Member, Reading]], Iterable[Member]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,10 +17,10 @@ class Task:
 
     - ``what``: what happens, naming the member; ``why``: why it is done, and done so; ``interrupts``: what clients
       notice of it, "" for nothing. The operator reads all three before anything begins.
-    - ``late``: which members of this component have not come yet to where the task brings them. When none is late,
+    - ``pending``: which members of this component have not yet reached the task's result. When none is pending,
       the task is done: it is not run (again), and the next one may begin.
     - ``timeout_s``: the command is ended after this time.
-    - ``aside``: it gets what those leave over who serve customers.
+    - ``aside``: it runs at low priority, behind everything that serves customers.
     """
 
     member: Member
@@ -28,12 +28,12 @@ class Task:
     what: str
     why: str
     interrupts: str
-    late: Late
+    pending: Pending
     timeout_s: float = 60.0
     aside: bool = False
 
 
-def leaves(member: Member, *roles: str) -> Late:
+def leaves(member: Member, *roles: str) -> Pending:
     """Return the condition that a member has none of some roles any more."""
     return lambda readings: [member] if readings[member].role in roles or member in in_doubt(readings, roles) else []
 
@@ -45,6 +45,6 @@ def in_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tupl
     return tuple(member for member, reading in readings.items() if reading.timed_out)
 
 
-def until_done(member: Member, fact: str, asked: datetime) -> Late:
+def until_done(member: Member, fact: str, asked: datetime) -> Pending:
     """Return the condition that something was not done there since a moment, as a fact of its readings tells."""
     return lambda readings: [member] if float(readings[member].facts.get(fact, 0)) < asked.timestamp() else []

@@ -19,7 +19,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.probes import Output, Reading
 from holdfast.model.recipe import Recipe
-from holdfast.model.restore import Moment, NoMomentError
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
 from holdfast.runner import (
     authority,
     builds,
@@ -184,10 +184,12 @@ class Cluster:
         # The one that worked, if any did, comes first.
         return found[::-1]
 
-    async def search(self, component: str, wanted: str, readings: Mapping[Member, Reading]) -> tuple[Moment, ...]:
-        """Return the moments that members can go back to when one is wanted; the leader is asked first.
+    async def search(
+        self, component: str, wanted: str, readings: Mapping[Member, Reading]
+    ) -> tuple[RecoveryTarget, ...]:
+        """Return the recovery targets for what the operator asked; the leader is asked first.
 
-        Raises NoMomentError with the reasons of all who were asked.
+        Raises NoRecoveryTargetError with the reasons of all who were asked.
         """
         engine, reasons = self.design.components[component], []
         members = sorted(self.design.of(component), key=lambda each: readings[each].role not in engine.leading.roles)
@@ -199,11 +201,11 @@ class Cluster:
                 answer = await fleet.wires[member.host].run(question.argv, timeout_s=question.timeout_s)
                 try:
                     return question.read(answer)
-                except NoMomentError as error:
+                except NoRecoveryTargetError as error:
                     reasons.append(f"{member.host}: {error}")
                     if readings[member].role in engine.leading.roles:
                         break
-        raise NoMomentError("\n".join(reasons) or f"no host of {component} answers")
+        raise NoRecoveryTargetError("\n".join(reasons) or f"no host of {component} answers")
 
     async def apply(
         self, plan: Plan, command: str = "apply", begin: Callable[[], None] = lambda: None, take_over: bool = False

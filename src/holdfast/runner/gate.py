@@ -9,7 +9,7 @@ from holdfast.design.design import Design
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.task import Late, in_doubt
+from holdfast.model.task import Pending, in_doubt
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
@@ -44,10 +44,12 @@ def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> 
         )
 
 
-async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late = unhealthy) -> dict[Member, Reading]:
-    """Wait until no member is late. Raises GateError with the reason and the last journal lines.
+async def wait_for(
+    ctx: RunContext, members: Iterable[Member], pending_of: Pending = unhealthy
+) -> dict[Member, Reading]:
+    """Wait until no member is pending. Raises GateError with the reason and the last journal lines.
 
-    Members that no customer depends on hold nobody up: after a moment it is told that they are late, and that is all.
+    Members that no customer depends on hold nobody up: after a moment they are reported and no longer waited for.
     While one gets all of its data the time does not count.
     """
     watched = tuple(members)
@@ -57,20 +59,20 @@ async def wait_for(ctx: RunContext, members: Iterable[Member], late_ones: Late =
     shown = ""
     while True:
         readings = await observe_only(ctx, watched)
-        late = {member: readings[member] for member in late_ones(readings)}
-        if not late:
+        pending = {member: readings[member] for member in pending_of(readings)}
+        if not pending:
             return readings
-        if lasting(late):
+        if lasting(pending):
             begun = time.monotonic()
         elapsed_s = time.monotonic() - begun
         if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not any(
-            ctx.design.components[member.component].vital for member in late
+            ctx.design.components[member.component].vital for member in pending
         ):
-            ctx.say(f"continuing without {_words(late)}: no customer depends on it")
+            ctx.say(f"continuing without {_words(pending)}: no customer depends on it")
             return readings
         if elapsed_s > ctx.gate_timeout_s:
-            raise GateError(await _explain(ctx, late))
-        words = _words(late)
+            raise GateError(await _explain(ctx, pending))
+        words = _words(pending)
         ctx.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {ctx.gate_timeout_s:.0f} s", {}, words == shown))
         shown = words
         await asyncio.sleep(PAUSE_S)
@@ -85,7 +87,7 @@ async def let_finish(ctx: RunContext, member: Member) -> None:
         reading = (await observe_only(ctx, (member,)))[member]
         # A job has not ended just because nobody told of it in time.
         busy = {**busy, **reading.busy} if reading.timed_out else reading.busy
-        if not (left := {what: limit_s for what, limit_s in busy.items() if limit_s > elapsed_s}):
+        if not (left := {what: timeout_s for what, timeout_s in busy.items() if timeout_s > elapsed_s}):
             return
         words = f"waiting for {', '.join(left)} to finish on {member.host}"
         text = f"{words}  {elapsed_s:.0f} s / {max(left.values()):.0f} s"
@@ -107,14 +109,14 @@ async def wait_for_standbys(ctx: RunContext, component: str, wanted: int) -> Non
     """
     leading = ctx.design.components[component].leading
 
-    def late(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+    def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         if len(in_roles(readings, leading.standby_roles)) >= wanted:
             return ()
         fit = in_roles(readings, leading.standby_roles + leading.roles)
         return tuple(member for member in readings if member not in fit)
 
     if wanted:
-        await wait_for(ctx, ctx.design.of(component), late)
+        await wait_for(ctx, ctx.design.of(component), pending)
 
 
 async def observe_only(ctx: RunContext, members: tuple[Member, ...]) -> dict[Member, Reading]:
@@ -138,17 +140,17 @@ async def roles_of(design: Design, fleet: Fleet, members: frozenset[Member]) -> 
     return readings
 
 
-def _words(late: Mapping[Member, Reading]) -> str:
-    return "; ".join(f"{member.name} ({_why(reading)})" for member, reading in late.items())
+def _words(pending: Mapping[Member, Reading]) -> str:
+    return "; ".join(f"{member.name} ({_why(reading)})" for member, reading in pending.items())
 
 
 def _why(reading: Reading) -> str:
     return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
 
 
-async def _explain(ctx: RunContext, late: Mapping[Member, Reading]) -> str:
-    texts = [f"not healthy within {ctx.gate_timeout_s:.0f} s: {_words(late)}"]
-    for member in late:
+async def _explain(ctx: RunContext, pending: Mapping[Member, Reading]) -> str:
+    texts = [f"not healthy within {ctx.gate_timeout_s:.0f} s: {_words(pending)}"]
+    for member in pending:
         texts.append(f"last journal lines of {member.name}:\n{await journal(ctx, member)}")
     return "\n".join(texts)
 

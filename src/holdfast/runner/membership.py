@@ -106,11 +106,11 @@ async def _step_down(ctx: RunContext, phase: Phase, member: Member) -> None:
 async def _retire(ctx: RunContext, phase: Phase, member: Member, reading: Reading, group_size: int) -> None:
     engine, staying = ctx.design.components[member.component], phase.staying(member.component)
 
-    def late(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
+    def pending(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
         led = engine.leading.switchover is None or in_roles(readings, engine.leading.roles)
         return unhealthy(readings) if led else tuple(readings)
 
-    await wait_for(ctx, staying, late)
+    await wait_for(ctx, staying, pending)
     ctx.say(f"{member.name} leaves")
     expel = engine.membership.expel if staying and data_of(ctx.design, member) else None
     # Expelled while it runs, it would answer its clients with errors. But one of two is no majority to expel it.

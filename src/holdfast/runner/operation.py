@@ -8,7 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.backup import Copy
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.model.restore import Moment
+from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
 from holdfast.runner.errors import RunError
@@ -122,12 +122,12 @@ def prove(design: Design, asked: datetime, readings: Mapping[Member, Reading]) -
 def open_copy(
     design: Design,
     database: str,
-    moment: Moment,
+    target: RecoveryTarget,
     asked: datetime,
     readings: Mapping[Member, Reading],
     without: frozenset[str],
 ) -> Copy:
-    """Return how a copy of a database of that moment is made to look into, on a host that leads nothing if possible.
+    """Return how a separate copy of a database is restored for inspection, on a host that leads nothing if possible.
 
     Raises RunError when there are no backups.
     """
@@ -138,22 +138,22 @@ def open_copy(
     copies = {
         context.host.name: copy
         for context, make in able
-        if make and context.host.name not in without and (copy := make(context, database, moment.target, asked))
+        if make and context.host.name not in without and (copy := make(context, database, target.arguments, asked))
     }
     if not copies:
         raise RunError(NO_BACKUPS)
     return copies[_least_busy(design, copies, readings)]
 
 
-def give_back(
+def restore_part(
     design: Design,
     database: str,
-    moment: Moment,
+    target: RecoveryTarget,
     part: tuple[str, ...],
     asked: datetime,
     readings: Mapping[Member, Reading],
 ) -> Task:
-    """Return how a part of a database of that moment comes back into it, on the host that leads it.
+    """Return how a table or database is restored into the running one, on the host that leads it.
 
     Raises RunError when nobody leads, or there are no backups.
     """
@@ -163,13 +163,13 @@ def give_back(
     if not leading:
         raise RunError(f"{database} has no leader at present to restore into")
     for member in design.on(leading[0].host):
-        make = design.components[member.component].backups.give_back
-        if make and (task := make(design.contexts[member], database, moment.target, part, asked)):
+        make = design.components[member.component].backups.restore_part
+        if make and (task := make(design.contexts[member], database, target.arguments, part, asked)):
             return task
     raise RunError(NO_BACKUPS)
 
 
-def files_back(
+def restore_files(
     design: Design, layer: str, wanted: str, missing: bool, asked: datetime, without: frozenset[str]
 ) -> tuple[Task, ...]:
     """Return how the files of an application come back, on one host after another; nothing when it has none.
@@ -177,7 +177,7 @@ def files_back(
     ``wanted``: a moment in ISO 8601, or `LATEST` or `UNDO`. ``missing``: only files that are gone.
     """
     able = (
-        (context, design.components[member.component].backups.bring_back)
+        (context, design.components[member.component].backups.restore_files)
         for member, context in design.contexts.items()
     )
     tasks = (
@@ -213,16 +213,16 @@ def restoration(
     design: Design,
     component: str,
     command: str,
-    moments: tuple[Moment, ...],
+    targets: tuple[RecoveryTarget, ...],
     readings: Mapping[Member, Reading],
     without: frozenset[str],
     fits: tuple[MatchRelease, ...] = (),
-) -> tuple[Moment, Operation]:
-    """Return how the members of a component go back to a moment together, and are backed up then.
+) -> tuple[RecoveryTarget, Operation]:
+    """Return how the members of a component are restored together, and are backed up then.
 
     ``fits``: what becomes of the applications whose data they are.
 
-    The first of ``moments`` that is not reached yet is meant: a restore that was interrupted comes before a new one.
+    The first of ``targets`` that is not reached yet is meant: a restore that was interrupted comes before a new one.
     """
     recovery = design.components[component].recovery
     contexts = tuple(design.contexts[each] for each in design.of(component) if each.host not in without)
@@ -231,9 +231,9 @@ def restoration(
     # The leader's data are kept until the end, so it must be known who that is.
     own = {member: reading for member, reading in readings.items() if member.component == component}
     refuse_doubt(own, design.components[component].leading.roles)
-    for moment in moments:
-        tasks = recovery.restore(contexts, readings, moment)
-        steps = (*tasks, *fits, *back_up(design, moment.begun or datetime.now(UTC), without).steps)
-        if any(tuple(step.late(readings)) for step in steps if isinstance(step, Task)):
-            return moment, Operation(command, steps)
+    for target in targets:
+        tasks = recovery.restore(contexts, readings, target)
+        steps = (*tasks, *fits, *back_up(design, target.begun or datetime.now(UTC), without).steps)
+        if any(tuple(step.pending(readings)) for step in steps if isinstance(step, Task)):
+            return target, Operation(command, steps)
     raise RunError(f"{component} is already at that recovery target")

@@ -50,7 +50,7 @@ def switch(
     command = design.components[min(near).component].leading.begin_term
     assert command
 
-    def late(found: Readings) -> list[Member]:
+    def pending(found: Readings) -> list[Member]:
         for milestone in _milestones(found[min(near)], term):
             reached(milestone)
         return [each for each in near if not _serves(found[each], term)]
@@ -61,7 +61,7 @@ def switch(
         what=f"term {term.number}: {to} takes over from {other}",
         why=_loss(near, far, to, other) if lost else f"{other} stops writing, {to} catches up, then takes writes",
         interrupts=_CACHES if lost else f"writes pause for a few seconds; {_CACHES}",
-        late=late,
+        pending=pending,
     )
     fence = (_fence(far, command(term), term, other),) if lost and far else ()
     return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
@@ -77,7 +77,7 @@ def _fence(far: Readings, argv: tuple[str, ...], term: Term, other: str) -> Task
         what=f"term {term.number}: {other} stops serving",
         why=f"{min(far).host} still answers, and may not learn of the switch from {term.site}",
         interrupts=f"nobody can write until {term.site} has taken over",
-        late=lambda found: [each for each in far if writes(found[each])],
+        pending=lambda found: [each for each in far if writes(found[each])],
     )
 
 

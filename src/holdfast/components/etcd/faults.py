@@ -46,7 +46,7 @@ while time.monotonic() < end:
         if member["ID"] == leader:
             ask(member["clientURLs"][0], "/v3/maintenance/transfer-leadership", {"targetID": own})
     time.sleep(0.1)
-sys.exit("the lead of the dcs was not handed over within 10 s")
+sys.exit("the dcs leader did not switch over within 10 s")
 """
 # Noise over the first pages of the store, as a failing disk leaves it.
 _DAMAGE = """

@@ -2,7 +2,7 @@
 
 from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity
-from holdfast.components.galera.archive import back_up, give_back, inventory, open_copy, prove
+from holdfast.components.galera.archive import back_up, inventory, open_copy, prove, restore_part
 from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
@@ -30,7 +30,9 @@ component = Component(
         violations=violations,
         irreplaceable=irreplaceable,
     ),
-    backups=BackupTasks(inventory=inventory, back_up=back_up, prove=prove, open_copy=open_copy, give_back=give_back),
+    backups=BackupTasks(
+        inventory=inventory, back_up=back_up, prove=prove, open_copy=open_copy, restore_part=restore_part
+    ),
     recovery=Recovery(search=search, restore=restore),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS, activity=activity),

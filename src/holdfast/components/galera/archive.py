@@ -113,7 +113,7 @@ def prove(context: Context, asked: datetime) -> Task | None:
     return restore_test_task(context.member, tool("restore_test", "now"), context.layer.name, asked)
 
 
-def give_back(
+def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], asked: datetime
 ) -> Task | None:
     """Restore a table or a database into the running one."""

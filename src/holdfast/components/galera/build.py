@@ -274,5 +274,5 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the writes to {to_host or 'another member'}",
         why="every member has all changes, so routers only lead clients to another one",
         interrupts="sessions end after what they are at, 2.5 s later at the most, and are opened anew",
-        late=leaves(context.member, "writer"),
+        pending=leaves(context.member, "writer"),
     )

@@ -11,8 +11,8 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.restore import Moment, NoMomentError, Search
-from holdfast.model.task import Late, Task
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.task import Pending, Task
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than it has itself.
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
@@ -25,21 +25,25 @@ def search(_context: Context, wanted: str) -> Search:
     return Search(tool("recovery_target", wanted), read_moments)
 
 
-def read_moments(output: Output) -> tuple[Moment, ...]:
-    """Read what `service/recovery_target.py` found. Raises NoMomentError."""
+def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
+    """Read what `service/recovery_target.py` found. Raises NoRecoveryTargetError."""
     if output.exit_code:
-        raise NoMomentError(output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?")
+        raise NoRecoveryTargetError(
+            output.stderr.strip() or "no recovery target was found; does holdfast plan show changes?"
+        )
     return tuple(_moment(note) for note in json.loads(output.stdout))
 
 
-def _moment(note: dict[str, Any]) -> Moment:
+def _moment(note: dict[str, Any]) -> RecoveryTarget:
     begun = datetime.fromtimestamp(float(note.get("until", note["since"])), UTC) if note["phase"] else None
     at = datetime.fromtimestamp(note["at"], UTC) if note["at"] else None
     target = () if note.get("given_up") else (json.dumps(note["goal"]),)
-    return Moment(at, note["what"], begun, json.dumps(note), target)
+    return RecoveryTarget(at, note["what"], begun, json.dumps(note), target)
 
 
-def restore(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: Moment) -> tuple[Task, ...]:
+def restore(
+    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: RecoveryTarget
+) -> tuple[Task, ...]:
     """Have one member get the data while all go on; then all stop, the writer last, and start with these data."""
     contexts = tuple(each for each in contexts if not is_arbitrator(each))
     note = json.loads(moment.note)
@@ -89,7 +93,7 @@ def _phase(reading: Reading, note: Mapping[str, Any]) -> str:
 
 
 def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         return [] if _phase(readings[one.member], note) else [one.member]
 
     return Task(
@@ -98,7 +102,7 @@ def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
         what=f"{one.member.name} gets the data of that moment from the backups, beside the database",
         why="the database goes on meanwhile; if this fails, nothing has changed",
         interrupts="",
-        late=late,
+        pending=pending,
         timeout_s=DATA_TIMEOUT_S,
     )
 
@@ -106,7 +110,7 @@ def _prepare(one: Context, note: Mapping[str, Any]) -> Task:
 def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
     last = context.host.name == note["former"]
 
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         phase, own = _phase(readings[one.member], note), readings[context.member]
         # A power cut stops it as well, with binlog that nobody else has. A host that is gone can archive nothing.
         owes_binlog = last and own.facts.get("handed_over", note["since"]) != note["since"]
@@ -119,7 +123,7 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
         what=f"{context.member.name} stops" + (", as the last one" if last else ""),
         why="nobody may write or read what is about to be replaced",
         interrupts="the database is away until it is restored" if last else "",
-        late=late,
+        pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
 
@@ -131,24 +135,24 @@ def _finish(one: Context, note: Mapping[str, Any], contexts: tuple[Context, ...]
         what=f"{one.member.name} starts the cluster with the restored data; the others get a copy from it",
         why="what they had before counts for nothing from then on",
         interrupts="",
-        late=_not_there(one, note, [each.member for each in contexts]),
+        pending=_not_there(one, note, [each.member for each in contexts]),
         timeout_s=FINISH_TIMEOUT_S,
     )
 
 
-def _not_there(one: Context, note: Mapping[str, Any], members: list[Member]) -> Late:
+def _not_there(one: Context, note: Mapping[str, Any], members: list[Member]) -> Pending:
     """Members that do not serve the restored data; whoever is copied for hours will."""
 
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         if _phase(readings[one.member], note) != DONE:
             return [one.member]
         return [each for each in members if not readings[each].role and not readings[each].lasting]
 
-    return late
+    return pending
 
 
 def _undo(one: Context, note: Mapping[str, Any]) -> Task:
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         reading = readings[one.member]
         return [one.member] if reading.timed_out or _phase(reading, note) not in ("", DONE) else []
 
@@ -158,6 +162,6 @@ def _undo(one: Context, note: Mapping[str, Any]) -> Task:
         what="the restore that has not ended is given up",
         why="the cluster goes on with the data that it had",
         interrupts="",
-        late=late,
+        pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )

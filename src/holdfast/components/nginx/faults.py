@@ -78,7 +78,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "nginx-logs-full",
             "let the disk with the logs on {hosts} be full",
             "vip_holder",
-            "requests are answered as before; only the log has a hole",
+            "requests are answered as before; only the log has a gap",
             "the disk with the access log of {hosts} is full",
             _each(known, _no_logs),
             ("D2",),

@@ -6,7 +6,7 @@ from holdfast.components.pgbackrest.inventory import inventory
 from holdfast.components.pgbackrest.probes import probes
 from holdfast.components.pgbackrest.spec import check, files, place, places, weaknesses
 from holdfast.components.pgbackrest.state import state_copies
-from holdfast.components.pgbackrest.tasks import back_up, give_back, open_copy, prove
+from holdfast.components.pgbackrest.tasks import back_up, open_copy, prove, restore_part
 from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 from holdfast.model.storage import BackupOptions
 
@@ -29,7 +29,7 @@ component = Component(
         back_up=back_up,
         prove=prove,
         open_copy=open_copy,
-        give_back=give_back,
+        restore_part=restore_part,
         state_copies=state_copies,
     ),
     drills=Drills(faults=faults),

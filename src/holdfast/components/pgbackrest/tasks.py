@@ -27,7 +27,7 @@ def prove(context: Context, asked: datetime) -> Task | None:
     return restore_test_task(context.member, (PROGRAM, "prove-now"), "the database", asked) if here(context) else None
 
 
-def give_back(
+def restore_part(
     context: Context, database: str, target: tuple[str, ...], part: tuple[str, ...], asked: datetime
 ) -> Task | None:
     """Restore a table or a database into the database of this host; None when the host has none of it."""

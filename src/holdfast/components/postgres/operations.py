@@ -9,8 +9,8 @@ from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.restore import Moment, NoMomentError, Search
-from holdfast.model.task import Late, Task, leaves
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.task import Pending, Task, leaves
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than this.
 HOLD_TIMEOUT_S = 900.0
@@ -27,7 +27,7 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         why="it stops cleanly once every replica has all, and they elect the next leader: nothing is lost",
         interrupts="writes wait for about a second",
-        late=leaves(context.member, "leader"),
+        pending=leaves(context.member, "leader"),
         timeout_s=180.0,
     )
 
@@ -37,22 +37,24 @@ def search(context: Context, wanted: str) -> Search:
     return Search((*own_names(context).program("recovery_target"), wanted), read_moments)
 
 
-def read_moments(output: Output) -> tuple[Moment, ...]:
-    """Read what `service/recovery_target.py` found. Raises NoMomentError."""
+def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
+    """Read what `service/recovery_target.py` found. Raises NoRecoveryTargetError."""
     if output.exit_code:
-        raise NoMomentError(output.stderr.strip() or "no moment was found; does holdfast plan show changes?")
+        raise NoRecoveryTargetError(output.stderr.strip() or "no moment was found; does holdfast plan show changes?")
     return tuple(_moment(note) for note in json.loads(output.stdout))
 
 
-def _moment(note: dict[str, Any]) -> Moment:
+def _moment(note: dict[str, Any]) -> RecoveryTarget:
     at = datetime.fromisoformat(note["at"]) if note["at"] else None
     begun = datetime.fromisoformat(note.get("until", note["since"])) if "host" in note else None
     timeline = ("--timeline", str(note["timeline"])) if note["timeline"] else ()
     target = () if note.get("given_up") else (*note["to"], *timeline)
-    return Moment(at, note["what"], begun, json.dumps(note), target)
+    return RecoveryTarget(at, note["what"], begun, json.dumps(note), target)
 
 
-def restore(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: Moment) -> tuple[Task, ...]:
+def restore(
+    contexts: tuple[Context, ...], readings: Mapping[Member, Reading], moment: RecoveryTarget
+) -> tuple[Task, ...]:
     """Stop every member, the leader last; restore one, which then leads; the others follow it.
 
     It is not the former leader's host when there is another one: that keeps the former data until the end.
@@ -102,7 +104,7 @@ def _hold(context: Context, note: Mapping[str, Any]) -> Task:
     # A power cut holds a leader too, but leaves its last WAL out of the archive.
     done = "archived" if last else "held"
 
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         return [] if done in readings[member].facts or _is_led(readings, note["before"]) else [member]
 
     return Task(
@@ -111,7 +113,7 @@ def _hold(context: Context, note: Mapping[str, Any]) -> Task:
         what=f"{member.name} stops" + (", as the last one" if last else ""),
         why="nobody may write or read what is about to be replaced",
         interrupts="the database is away until it is restored" if last else "",
-        late=late,
+        pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
 
@@ -123,25 +125,25 @@ def _restore(context: Context, note: Mapping[str, Any], members: list[Member]) -
         what=f"{context.member.name} is restored to the recovery target, and leads; the others follow it",
         why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
         interrupts="writes wait until a replica has the restored data, too, for a minute at most",
-        late=_not_there(members, note["before"]),
+        pending=_not_there(members, note["before"]),
         timeout_s=RESTORE_TIMEOUT_S,
     )
 
 
-def _not_there(members: list[Member], before: int) -> Late:
+def _not_there(members: list[Member], before: int) -> Pending:
     """Members that do not run on a newer timeline; one that is being rebuilt for hours will."""
 
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         known = {member: readings[member] for member in members}
         coming = [member for member, each in known.items() if each.lasting]
         there = [member for member, each in known.items() if each.role and _timeline(each) > before]
         return [member for member in members if not _is_led(known, before) or member not in (*coming, *there)]
 
-    return late
+    return pending
 
 
 def _undo(context: Context, note: Mapping[str, Any]) -> Task:
-    def late(readings: Mapping[Member, Reading]) -> list[Member]:
+    def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         return [] if any(each.role == "leader" for each in readings.values()) else [context.member]
 
     return Task(
@@ -150,6 +152,6 @@ def _undo(context: Context, note: Mapping[str, Any]) -> Task:
         what="the unfinished restore is cancelled",
         why=f"{note['former']} has all that was there before, and leads again",
         interrupts="",
-        late=late,
+        pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )

@@ -5,7 +5,7 @@ from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.probes import probes
 from holdfast.components.restic.spec import place
 from holdfast.components.restic.state import state_copies
-from holdfast.components.restic.tasks import back_up, bring_back
+from holdfast.components.restic.tasks import back_up, restore_files
 from holdfast.model.contract import BackupTasks, Component, Membership
 
 component = Component(
@@ -18,5 +18,5 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(data=data),
-    backups=BackupTasks(inventory=inventory, back_up=back_up, bring_back=bring_back, state_copies=state_copies),
+    backups=BackupTasks(inventory=inventory, back_up=back_up, restore_files=restore_files, state_copies=state_copies),
 )

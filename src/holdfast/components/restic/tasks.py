@@ -21,7 +21,7 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     return tuple(tasks)
 
 
-def bring_back(context: Context, layer: str, wanted: str, missing: bool, asked: datetime) -> Task | None:
+def restore_files(context: Context, layer: str, wanted: str, missing: bool, asked: datetime) -> Task | None:
     """Bring the files back that an application had on this host at a moment; None when it has none here."""
     if layer not in owners(context.spec, context.host.name):
         return None

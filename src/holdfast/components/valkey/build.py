@@ -78,7 +78,7 @@ def switchover(context: Context, to_host: str) -> Task:
         what=f"switchover: {context.member.name} gives the lead to {to_host or 'another member'}",
         why="writes pause until a replica has all of them and is promoted: nothing is lost",
         interrupts="writes wait for about half a second",
-        late=leaves(context.member, "primary"),
+        pending=leaves(context.member, "primary"),
     )
 
 

@@ -54,7 +54,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     if second:
         place_s, name = min(place_s, BY_HAND_S[answers.staff]), f"{name} + second site"
         survives += (
-            f" Also the loss of the main place: a person switches over, in about {amount(BY_HAND_S[answers.staff])}."
+            f" Also the loss of the main site: a person switches over, in about {amount(BY_HAND_S[answers.staff])}."
             + " The latest changes may then be lost." * answers.has_data
         )
     balancers = 0 if answers.hosting is Hosting.OWN else 1 + sum(len(each.hosts) > 1 for each in second)
@@ -132,7 +132,7 @@ def _hosted(answers: Answers, prices: Prices) -> Alternative:
 
 
 def _spare(answers: Answers, prices: Prices) -> Alternative:
-    """The spare stands in the second place, if one is wanted."""
+    """The spare stands in the second site, if one is wanted."""
     sizes = sizes_of(answers, prices, [_everything(answers) | {"backup"}] * 2, 1)
     by_hand_s, place_s = BY_HAND_S[answers.staff], PLACE_S[answers.hosting]
     apart = answers.second_place is SecondPlace.STANDBY
@@ -144,7 +144,7 @@ def _spare(answers: Answers, prices: Prices) -> Alternative:
         by_hand_s,
         DEATHS * by_hand_s + UPDATES * REBOOT_S + (min(place_s, by_hand_s) if apart else place_s),
         True,
-        f"A dead server{' or a lost place' * apart}, once a person has switched over."
+        f"A dead server{' or a lost site' * apart}, once a person has switched over."
         + " The latest changes may be lost." * answers.has_data,
         "Somebody sets up replication and backups, installs updates, and switches over, also at night.",
         4,
@@ -186,7 +186,7 @@ def _costs(
         "servers": care * sum(each.count * each.server.price for each in sizes),
         "disks": care * sum(each.count * each.disk_gb for each in sizes) * prices.disk_gb,
         "load balancer": balancers * prices.balancer,
-        "backups in another place": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
+        "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
 

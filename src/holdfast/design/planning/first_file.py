@@ -26,7 +26,7 @@ _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: 
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """Name → address in the main place and in a second one, and the floating address ("" for none)."""
+    """Name → address in the main site and in a second one, and the floating address ("" for none)."""
 
     hosts: Mapping[str, str]
     vip: str = ""
@@ -46,7 +46,7 @@ class Servers:
 
 
 def lab_servers(count: int, standby: int = 0) -> Servers:
-    """Return so many machines of a lab, in the main place and in a second one."""
+    """Return so many machines of a lab, in the main site and in a second one."""
     names = ascii_lowercase if count <= len(ascii_lowercase) else [f"s{number + 1:02}" for number in range(count)]
     return Servers(
         {names[number]: f"{_LAB}.{11 + number}" for number in range(count)},

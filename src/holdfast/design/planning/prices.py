@@ -37,7 +37,7 @@ servers:
   - {processors: 32, memory_gb: 128, price: 320}
   - {processors: 64, memory_gb: 256, price: 640}
 disk_gb: 0.05           # one GB of SSD
-storage_gb: 0.01        # one GB of backups in another place
+storage_gb: 0.01        # one GB of off-site backups
 balancer: 10            # the provider's load balancer
 
 # The prices above are multiplied by:
@@ -106,7 +106,9 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     """Return the table in a YAML text; ``file`` is its name in problems. Raises SpecError."""
     root, malformed = yamltext.read(text, file)
     if malformed or root is None or not isinstance(root.value, dict):
-        raise SpecError(malformed or [Located(file, 1, 1, "this holds no prices", "remove it to get the usual ones")])
+        raise SpecError(
+            malformed or [Located(file, 1, 1, "this file contains no prices", "remove it to get the usual ones")]
+        )
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields, *Rates.model_fields))
     found, faults = validate(Prices, yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults))]

@@ -76,7 +76,7 @@ _QUESTIONS = (
     ),
     Question(
         "uploads",
-        "How much room do uploaded files take, such as photographs and documents?",
+        "How much space do uploaded files take, such as photographs and documents?",
         "15 GB, none (also if they are in object storage)",
         parsers.uploads_gb,
         "5 GB",
@@ -122,14 +122,14 @@ _QUESTIONS = (
     ),
     Question(
         "second_place",
-        "What do you want in a second place, in case of a fire?",
+        "What do you want at a second site, in case of a fire?",
         "backups, standby (servers that can take over), none",
         parsers.second_place,
         "backups",
     ),
     Question("budget", "What may it cost a month, without wages?", "150 EUR, 20k a year", parsers.budget, "no limit"),
     Question(
-        "servers", "How many servers do you want in the main place?", "3, 5", parsers.servers, "any", asked=False
+        "servers", "How many servers do you want in the main site?", "3, 5", parsers.servers, "any", asked=False
     ),
     Question(
         "logs", "How long must logs be kept?", "90 days, 10 years", parsers.logs_s, "30 days", "_s", asked=False
@@ -251,7 +251,9 @@ def read_answers(text: str, file: str) -> Answers:
     if malformed:
         raise SpecError(malformed)
     if root is None or not isinstance(root.value, dict) or not root.value:
-        raise SpecError([Located(file, 1, 1, "this holds no answers", "write for example traffic: 900 visits a day")])
+        raise SpecError(
+            [Located(file, 1, 1, "this file contains no answers", "write for example traffic: 900 visits a day")]
+        )
     given: dict[str, str] = {}
     wrong = []
     for written, entry in root.value.items():

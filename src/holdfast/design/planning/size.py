@@ -149,7 +149,7 @@ def _role(duties: Duties, has_database: bool) -> str:
 def _disk(load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
     uses = (
         ("database", "the database with room to work", WORKING * load.data_gb),
-        ("database", "a trial restore", load.data_gb),
+        ("database", "a restore test", load.data_gb),
         ("files", "uploads", load.uploads_gb),
         ("backup", "backups", backups_gb(load, has_database)),
         ("logs", "logs", load.logs_gb),

@@ -80,7 +80,7 @@ def refusals(found: Proposal, cheaper: Sequence[str], no_standby: str) -> Iterat
 
 def _no_standby(answers: Answers, fault: str) -> Refusal:
     instead = (
-        "Keep backups in the second place (`second_place: backups`). After a fire you restore them on new servers: "
+        "Keep backups in the second site (`second_place: backups`). After a fire you restore them on new servers: "
         "expect hours to a day of outage, and the loss of the latest changes."
     )
     staying = {name: each.kind for name, each in registry().items() if not each.two_sites}
@@ -132,14 +132,14 @@ def _clusters(found: Proposal) -> list[Alternative]:
 
 def _remedy(key: str, found: Proposal, cluster: Alternative, cheaper: Sequence[str]) -> str:
     answers = found.answers
-    place = f"Nearly all of that is an assumed outage of the place itself ({amount(PLACE_S[answers.hosting])} a year)"
-    second = f"{place}. Only a standby site with a team on call, or a better place, shortens it."
+    place = f"Nearly all of that is an assumed outage of the site itself ({amount(PLACE_S[answers.hosting])} a year)"
+    second = f"{place}. Only a standby site with a team on call, or a better site, shortens it."
     if cluster.kind is Kind.TWO_SITES:
         second = "Most of that is the wait for a person to switch sites. A team on call shortens it (`staff: team`)."
     if answers.downtime_s < min(BY_HAND_S.values()):
         second = (
-            "When a whole place fails, a person has to switch to a second site, and even a team on call needs about "
-            f"{amount(min(BY_HAND_S.values()))}. Anything faster takes three places and a database that spans them."
+            "When a whole site fails, a person has to switch to a second site, and even a team on call needs about "
+            f"{amount(min(BY_HAND_S.values()))}. Anything faster takes three sites and a database that spans them."
         )
     hosted = "A hosted shop, or managed hosting" if answers.business is Business.SHOP else "Managed hosting"
     slow = "Every failover takes time."
@@ -166,7 +166,7 @@ def savings(found: Proposal) -> Iterator[str]:
     if large and answers.peak >= RARE_PEAK and answers.hosting is not Hosting.OWN:
         yield "The prices are for your busiest day, all year round. Rent large servers for that season only."
     if large and answers.software.hosted:
-        yield "A page cache or CDN in front may allow much smaller servers: here PHP builds every page anew."
+        yield "A page cache or CDN in front may allow much smaller servers: here PHP builds every page from scratch."
     if answers.hosting is not Hosting.OWN and found.load.data_gb > max(4 * answers.data_gb, MUCH_DATA_GB):
         yield f"Disks and memory are for the data of {YEARS} years. Rent less at first, and enlarge them as it grows."
     if found.load.uploads_gb > MUCH_DATA_GB:
@@ -239,9 +239,9 @@ def advice(found: Proposal, spec: Spec, cheaper: Sequence[str]) -> Iterator[str]
 def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
     backups = spec.of_kind("backup")
     if backups and not spec.sites and not any(each.elsewhere for it in backups for each in backup_options(it).to):
-        yield "A fire would destroy the data and all backups until you add a place outside under `backup.to`."
+        yield "A fire would destroy the data and all backups until you add an off-site repository under `backup.to`."
     if spec.sites and not spec.entry.announce:
-        yield "After the loss of the main place, DNS must lead visitors to the other one: set up `edge.announce`."
+        yield "After the loss of the main site, DNS must direct visitors to the other one: set up `edge.announce`."
     if spec.sites:
         yield "The sites need a VPN or a private line between them, which is not in the price."
         yield "Hosts cannot yet be added to a cluster with two sites, so leave room to grow."

@@ -83,7 +83,7 @@ class CacheLoad(SessionLoad[CacheSession]):
         """Remove the keys of this and of earlier drills. Raises LoadError."""
         await self._anywhere(partial(_remove, prefix=f"{MARK}:"), FINAL_READ_TIMEOUT_S)
 
-    async def _anywhere(self, work: Callable[[CacheSession], Awaitable[T]], limit_s: float) -> T:
+    async def _anywhere(self, work: Callable[[CacheSession], Awaitable[T]], timeout_s: float) -> T:
         return await from_any_host(
-            self._connector.endpoints.clients, self._connector.primary, work, limit_s, "the cache"
+            self._connector.endpoints.clients, self._connector.primary, work, timeout_s, "the cache"
         )

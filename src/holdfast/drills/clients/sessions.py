@@ -38,11 +38,11 @@ async def from_any_host(
     hosts: tuple[str, ...],
     opener: Callable[[str], Awaitable[L]],
     work: Callable[[L], Awaitable[T]],
-    limit_s: float,
+    timeout_s: float,
     what: str,
 ) -> T:
     """Do something in a session from whichever host can open one; try again for a while. Raises LoadError."""
-    end_s = time.monotonic() + limit_s
+    end_s = time.monotonic() + timeout_s
     while True:
         reason = ""
         for host in hosts:
@@ -55,7 +55,7 @@ async def from_any_host(
             except (*REQUEST_ERRORS, WireError) as error:
                 reason = f"{host}: {error}"
         if time.monotonic() > end_s:
-            raise LoadError(f"{what} could not be asked within {limit_s:g} s: {reason}")
+            raise LoadError(f"{what} could not be asked within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
 
 

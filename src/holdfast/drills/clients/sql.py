@@ -73,9 +73,11 @@ async def execute(session: SqlSession, statement: LiteralString, *values: Any, t
     return answer
 
 
-async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], limit_s: float) -> T:
+async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaitable[T]], timeout_s: float) -> T:
     """Do something on the leader, from whichever host can; try again for a while. Raises LoadError."""
-    return await from_any_host(connector.endpoints.clients, connector.leader, work, limit_s, "the database's leader")
+    return await from_any_host(
+        connector.endpoints.clients, connector.leader, work, timeout_s, "the database's leader"
+    )
 
 
 async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
@@ -99,27 +101,31 @@ async def _position(session: SqlSession, statement: LiteralString) -> str:
 
 
 async def from_every_member(
-    connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], limit_s: float = FINAL_READ_TIMEOUT_S
+    connector: SqlConnector, read: Callable[[SqlSession], Awaitable[T]], timeout_s: float = FINAL_READ_TIMEOUT_S
 ) -> tuple[dict[str, T], dict[str, str]]:
     """Read from every member directly, once each has replayed all that the leader has now.
 
     Returns the answers by member, and for those that gave none in time the reason.
     """
     try:
-        position = await at_leader(connector, partial(_position, statement=connector.dialect.position), limit_s)
+        position = await at_leader(connector, partial(_position, statement=connector.dialect.position), timeout_s)
     except LoadError as error:
         return {}, {each.member: str(error) for each in connector.endpoints.servers}
     servers = connector.endpoints.servers
-    found = await asyncio.gather(*(_from_member(connector, each, position, read, limit_s) for each in servers))
+    found = await asyncio.gather(*(_from_member(connector, each, position, read, timeout_s) for each in servers))
     answers = {each.member: done.value for each, done in zip(servers, found, strict=True) if done.value is not None}
     missing = {each.member: done.reason for each, done in zip(servers, found, strict=True) if done.value is None}
     return answers, missing
 
 
 async def _from_member(
-    connector: SqlConnector, server: Server, position: str, read: Callable[[SqlSession], Awaitable[T]], limit_s: float
+    connector: SqlConnector,
+    server: Server,
+    position: str,
+    read: Callable[[SqlSession], Awaitable[T]],
+    timeout_s: float,
 ) -> Result[T]:
-    end_s = time.monotonic() + limit_s
+    end_s = time.monotonic() + timeout_s
     while True:
         try:
             session = await asyncio.wait_for(connector.member(server), connector.timeout_s)
@@ -133,7 +139,7 @@ async def _from_member(
         except (*REQUEST_ERRORS, WireError, TimeoutError) as error:
             reason = str(error) or type(error).__name__
         if time.monotonic() > end_s:
-            return Result(Outcome.FAIL, reason=f"not read within {limit_s:g} s: {reason}")
+            return Result(Outcome.FAIL, reason=f"not read within {timeout_s:g} s: {reason}")
         await asyncio.sleep(PAUSE_S)
 
 

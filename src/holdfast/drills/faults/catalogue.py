@@ -127,7 +127,7 @@ _UNSUPPORTED = tuple(
         ("D5", "the disk answers a sync with an error", _NO_IO_ERRORS),
         ("E7", "a clock jumps", _NO_CLOCK),
         ("F4", "a table is dropped", NEEDS_RESTORE),
-        ("G1", "the storage of the backups is away", NEEDS_BACKUPS),
+        ("G1", "the backup storage is unreachable", NEEDS_BACKUPS),
         ("G2", "a backup is damaged", NEEDS_BACKUPS),
         ("G3", "a restore is needed", NEEDS_RESTORE),
         ("G4", "the password of the backups is wrong", NEEDS_BACKUPS),

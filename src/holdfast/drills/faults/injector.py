@@ -22,13 +22,15 @@ class InjectionError(Exception):
 class Injector:
     """Injects faults and undoes them. ``connect`` opens a wire to a place (a host, or HYPERVISOR).
 
-    Wires are kept, and opened anew when they broke: a cut network breaks them. ``limit_s``: how long undoing waits
+    Wires are kept, and opened anew when they broke: a cut network breaks them. ``timeout_s``: how long undoing waits
     for a place to answer.
     """
 
-    def __init__(self, connect: Connect, limit_s: float = 120.0, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, connect: Connect, timeout_s: float = 120.0, clock: Callable[[], float] = time.monotonic
+    ) -> None:
         self._connect = connect
-        self._limit_s = limit_s
+        self._timeout_s = timeout_s
         self._clock = clock
         self._wires: dict[str, Wire] = {}
         self._opening: dict[str, asyncio.Lock] = {}
@@ -92,7 +94,7 @@ class Injector:
                 answer = await self._ask(injection.place, request)
                 break
             except (WireError, AskError) as error:
-                if (waited_s := self._clock() - begun_s) > self._limit_s:
+                if (waited_s := self._clock() - begun_s) > self._timeout_s:
                     message = f"{_named(injection.place)}: {id} not undone after {waited_s:.0f} s: {error}"
                     raise InjectionError(message) from error
             await asyncio.sleep(RETRY_S)
@@ -161,6 +163,6 @@ def _named(place: str) -> str:
 def _read(evidence: Evidence, output: Output) -> str:
     """Return what an answer shows; one that is late or cannot be read shows nothing."""
     try:
-        return "" if output.late else evidence.read(output)
+        return "" if output.timed_out else evidence.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError):
         return ""

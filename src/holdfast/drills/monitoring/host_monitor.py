@@ -95,11 +95,11 @@ class HostMonitor:
             self.wire = wire
             wire = await self._follow(wire)
 
-    async def end(self, limit_s: float = 5.0) -> None:
+    async def end(self, timeout_s: float = 5.0) -> None:
         """Read the clock once more and let the stream end by itself, as long as that takes no longer than a limit."""
         self._over.set()
         begun_s = self._clock()
-        while self.logs and not self.logs[-1].last_s and self._clock() - begun_s < limit_s:
+        while self.logs and not self.logs[-1].last_s and self._clock() - begun_s < timeout_s:
             if self.silent_s > SILENT_S:
                 return
             await asyncio.sleep(0.02)

@@ -55,7 +55,7 @@ TIMEOUT_S = 86400.0
 # Variables that no list of processes may show; only systemd reads them, for the commands.
 GIVEN = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
-# So often something is said, that a lost operator is noticed and a patient one is not left alone.
+# So often something is said, that a lost operator is noticed and one who waits sees progress.
 SAID_S, SILENT_S = 0.5, 5.0
 LAST_LINES = 15
 SAFE = (

@@ -1,0 +1,32 @@
+"""One name for one thing: words that were given up for the field's own stay out of the code and the pages."""
+
+import re
+
+import pytest
+
+import house
+
+# What must not be said, and what to say instead. docs/glossary.md has the few words that are ours.
+RETIRED = {
+    r"front.door": "edge",
+    r"patience": "timeout",
+    r"(known|security) holes?": "vulnerability",
+    r"trial restore": "restore test",
+    r"give_back|giving\.py": "partial restore",
+    r"\bforesee\(": "weaknesses",
+    r"\battend(ed)?\(": "reconcile",
+    r"\bclass (View|Goal|Kept|Hole)\b": "a name that says what it is",
+}
+
+
+def checked() -> list[str]:
+    """Leave out templates and their golden files: a changed comment there restarts an engine."""
+    names = (house.name(path) for path in house.committed() if path.suffix in (".py", ".md"))
+    ours = (name for name in names if name.startswith(("src/", "docs/")) or name in ("README.md", "ARCHITECTURE.md"))
+    return [name for name in ours if "/golden/" not in name and "/templates/" not in name]
+
+
+@pytest.mark.parametrize("word", RETIRED)
+def test_a_retired_word_stays_out(word: str) -> None:
+    found = [name for name in checked() if re.search(word, (house.ROOT / name).read_text(), re.IGNORECASE)]
+    assert not found, f"say instead: {RETIRED[word]}"
