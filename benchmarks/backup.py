@@ -116,7 +116,7 @@ def weighted() -> Iterator[None]:
 async def order_s(folder: Path, meanwhile: "subprocess.Popen[bytes]") -> float:
     """Let customers order until a process has ended, and return the median time that an order took, in seconds."""
     door = HttpDoor(f"https://{VIP}", folder / ".holdfast/ca.crt")
-    pace = LoadPace(front=CustomerPace(reads_per_s=5.0, writes_per_s=20.0), order_reads_per_s=0.0)
+    pace = LoadPace(customers=CustomerPace(reads_per_s=5.0, writes_per_s=20.0), order_reads_per_s=0.0)
     front = CustomerLoad(door, pace, "bench")
     front.is_shop = True
     await front.start(time.monotonic())

@@ -14,7 +14,7 @@ from holdfast.wire.base import UnansweredError
 from holdfast.wire.http import Answer
 
 PACE = LoadPace(
-    front=CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.2, pause_s=0.01), order_reads_per_s=20
+    customers=CustomerPace(reads_per_s=100, writes_per_s=100, give_up_s=0.2, pause_s=0.01), order_reads_per_s=20
 )
 
 

@@ -112,7 +112,7 @@ async def shop_for(door: FakeShop, for_s: float) -> tuple[Request, ...]:
 
 
 async def shop_while(door: FakeShop, waiting: Awaitable[object], pace: CustomerPace) -> tuple[Request, ...]:
-    front = CustomerLoad(door, LoadPace(front=pace, order_reads_per_s=0.0), "run")
+    front = CustomerLoad(door, LoadPace(customers=pace, order_reads_per_s=0.0), "run")
     front.is_shop = True
     await front.start(time.monotonic())
     try:

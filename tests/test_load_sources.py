@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from cluster_yaml_page import reference
 from effort import tries
 from holdfast.components import registry
 from holdfast.design.document import Document
@@ -17,7 +18,6 @@ from holdfast.design.errors import SourceError, SpecError
 from holdfast.design.explain import as_json
 from holdfast.design.load import LINK_MODE, explain, load, source_digest, source_files
 from holdfast.design.parse import parse
-from holdfast.design.reference import reference
 from holdfast.design.schema import DIALECT, keys_at, schema
 from holdfast.design.yamltext import plain, read
 from holdfast.model.spec import Spec

@@ -36,7 +36,7 @@ class Customers:
     def __init__(self, url: str, authority: Path, reads_per_s: float, writes_per_s: float) -> None:
         self._url, self._authority = url, authority
         pace = CustomerPace(reads_per_s=reads_per_s, writes_per_s=writes_per_s)
-        self._pace = LoadPace(front=pace, order_reads_per_s=0.0)
+        self._pace = LoadPace(customers=pace, order_reads_per_s=0.0)
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._begun_s = self._left_s = 0.0

@@ -79,7 +79,7 @@ async def worked(cluster: LabCluster) -> tuple[Loads, Left]:
 
 
 def checks(loads: Loads) -> tuple[CheckResult, ...]:
-    orders = loads.fronts[""].history
+    orders = loads.customers[""].history
     assert orders
     assert loads.ledger
     assert loads.registers

@@ -6,7 +6,8 @@ Nothing here does anything: each function returns the commands. Undoing is safe 
 import json
 from collections.abc import Callable
 
-from holdfast.model.fault import Argv, Evidence, Injection
+from holdfast.model.component import Context
+from holdfast.model.fault import Argv, Evidence, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
@@ -172,3 +173,10 @@ def _expired(address: str) -> Callable[[Output], str]:
         return f"{address} shows a certificate that expired on {date.splitlines()[0]}" if expired else ""
 
     return read
+
+
+def on_each_member(
+    known: dict[str, Context], injection: Callable[[Context], Injection]
+) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
+    """Return the `Fault.injections` that inject one on each target host that has a member."""
+    return lambda targets, _hypervisor: tuple(injection(known[host]) for host in targets.hosts if host in known)

@@ -66,4 +66,4 @@ def sentence(part: Part) -> str:
 
 
 def _after(part: File | Link) -> str:
-    return f", a change does {part.effect.word} to {part.unit}" if part.unit else ""
+    return f", on change: {part.effect.word} {part.unit}" if part.unit else ""

@@ -29,13 +29,13 @@ PAUSE_MAX_S = 1.0
 # Calm before the first fault, and after the cluster is whole again.
 CALM_S, AFTER_S = 6.0, 4.0
 # How long a cluster may take to become ready for a drill.
-READY_S = 120.0
+READY_TIMEOUT_S = 120.0
 # So long after a fault nobody is asked for evidence of it.
 QUIET_S = 2.0
 # So much later than the planned healing the dead man's switch undoes a fault.
-SWITCH_S = 60.0
+UNDO_TIMER_MARGIN_S = 60.0
 # How long maintenance that was cut off may take to end before it is undone.
-UNDO_S = 30.0
+MAINTENANCE_TIMEOUT_S = 30.0
 POLL_S = 0.25
 
 
@@ -153,7 +153,7 @@ class _Drill:
     async def _until_healthy(self) -> None:
         begun_s = self.clock()
         while (status := self.monitor.status) is None or not self._is_good(status, begun_s):
-            if self.clock() - begun_s > READY_S:
+            if self.clock() - begun_s > READY_TIMEOUT_S:
                 raise DrillError(f"the cluster is not healthy, so nothing could be shown: {what_is_wrong(status)}")
             self.environment.live(f"waiting for a healthy cluster ({what_is_wrong(status)})")
             await asyncio.sleep(POLL_S)
@@ -167,7 +167,7 @@ class _Drill:
             for path, history in self._seen(*WRITE_PATHS, *READ_PATHS).items()
             if not kept_up(history, self.clock(), window_s, PAUSE_MAX_S)
         ]:
-            if self.clock() - begun_s > READY_S:
+            if self.clock() - begun_s > READY_TIMEOUT_S:
                 why = f"clients are not served in time although nothing is broken ({', '.join(late)})"
                 raise DrillError(f"{why}: too slow for this load")
             await self._watch(POLL_S, "waiting until clients are served in time")
@@ -226,7 +226,7 @@ class _Drill:
         title, asked_s = fault.title.format(hosts=named), self.clock()
         self.say(f"{asked_s:6.1f} s  {title}")
         by_id = {f"{self.seed}-{number}-{index}-{fault.name}"[:100]: each for index, each in enumerate(injections)}
-        undo_after_s = hold_s + SWITCH_S + (self.environment.stop_s if self.scenario.loses_site else 0.0)
+        undo_after_s = hold_s + UNDO_TIMER_MARGIN_S + (self.environment.stop_s if self.scenario.loses_site else 0.0)
         took_s = await asyncio.gather(*(self.injector.inject(each, id, undo_after_s) for id, each in by_id.items()))
         to_s = self.clock()
         # On a busy computer the undoing takes seconds to be armed, and nothing is broken before.
@@ -247,7 +247,7 @@ class _Drill:
             try:
                 return resolve(word, own, judge(own, dict(status.members)), self.draw)
             except TargetError:
-                if not any(each.timed_out for _, each in status.members) or self.clock() - begun_s > READY_S:
+                if not any(each.timed_out for _, each in status.members) or self.clock() - begun_s > READY_TIMEOUT_S:
                     raise
             await asyncio.sleep(POLL_S)
             status = self.monitor.status
@@ -302,7 +302,7 @@ class _Drill:
 
     async def _until_whole(self) -> float | None:
         """Return how long after healing the cluster is healthy and clients are well; None when it takes too long."""
-        timeout_s = self.scenario.settle_s + READY_S
+        timeout_s = self.scenario.settle_s + READY_TIMEOUT_S
         before, fresh = self.monitor.status, 0
         while self.clock() - self.healed_s < timeout_s:
             if (status := self.monitor.status) is not before:
@@ -326,7 +326,7 @@ class _Drill:
     async def _undo_maintenance(self) -> None:
         if self.scenario.during:
             self.environment.live(f"undoing the {self.scenario.during}")
-        await self.maintenance.undo(UNDO_S)
+        await self.maintenance.undo(MAINTENANCE_TIMEOUT_S)
         if self.maintenance.result.left:
             self.say(self.maintenance.result.left)
 

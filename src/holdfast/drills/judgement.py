@@ -24,7 +24,7 @@ from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 CACHE_BOUND_S = 3.5
 # A time that nobody wrote into the cluster's file is ours, measured on a quiet computer. A busy one may take twice as
 # long. What somebody wrote is judged as it is written.
-ROOM = 2.0
+BUSY_COMPUTER_FACTOR = 2.0
 H = TypeVar("H")
 
 
@@ -38,7 +38,7 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
     )
     pause_s, promised_s = drill.scenario.pause_s, promised.rto_s
     rto_s = min(pause_s or promised_s, promised_s)
-    room = ROOM if rto_s < promised_s else 1.0
+    room = BUSY_COMPUTER_FACTOR if rto_s < promised_s else 1.0
     promises = (
         *recovers_in_time(paths, rto_s, drill.healed_s if drill.scenario.gives_up else None, room),
         *(no_request_fails(drill.loads.histories) if pause_s else ()),
@@ -54,7 +54,7 @@ def record_of(drill: DrillRun, design: Design, begun: str, repeat: str) -> Drill
         *maintenance_ends(drill.scenario, drill.maintenance),
         *runs_to_its_end(drill.stopped),
     )
-    whole = becomes_whole(drill)
+    whole = recovers_by_itself(drill)
     verdict = worst([safety, *(each.verdict for each in promises), whole.verdict])
     return DrillRecord(
         name=drill.scenario.name,
@@ -101,7 +101,7 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
 
 
 def _ledgers(drill: DrillRun) -> dict[str, LedgerHistory]:
-    found = {of_application("orders", name): each.history for name, each in drill.loads.fronts.items()}
+    found = {of_application("orders", name): each.history for name, each in drill.loads.customers.items()}
     found["sql"] = drill.loads.ledger.history if drill.loads.ledger else None
     return {name: each for name, each in found.items() if each}
 
@@ -201,12 +201,12 @@ def writing_stops(drill: DrillRun, paths: Sequence[PathNumbers]) -> tuple[Promis
 
 def no_request_fails(requests: Mapping[str, History]) -> tuple[Promise, ...]:
     """Count the requests at the edge that got no good answer; one that a customer repeated has failed too."""
-    failed, made = _front_tries(requests)
+    failed, made = _edge_tries(requests)
     verdict = Verdict.BROKEN if failed else Verdict.KEPT if made else Verdict.UNKNOWN
     return (Promise("no request fails", "0 failed", f"{failed} failed of {made}", verdict),)
 
 
-def _front_tries(requests: Mapping[str, History]) -> tuple[int, int]:
+def _edge_tries(requests: Mapping[str, History]) -> tuple[int, int]:
     """Return how many requests at the edge failed, and how many were made."""
     wanted = (WRITE_PATHS[0], *READ_PATHS)
     front = [history for path, history in requests.items() if without_application(path) in wanted]
@@ -257,7 +257,7 @@ def served_by_two(
         return ()
     length_s = sum((each.until_s or each.at_s) - each.at_s for each in overlaps)
     gap_s = max((each.longest_gap_s for each in _served(paths, READ_PATHS)), default=0.0)
-    failed, made = _front_tries(requests)
+    failed, made = _edge_tries(requests)
     found = f"{length_s:.1f} s with two; {failed} of {made} requests failed, {gap_s:.1f} s without a page at most"
     sentence = "customers are served while two hosts that are cut off from each other hold the floating address"
     return (Promise(sentence, "in the promised time", found, Verdict.KEPT),)
@@ -305,11 +305,11 @@ def leader_stays(writes: History, fault_s: float) -> tuple[Promise, ...]:
     return (Promise(sentence, target, f"{failovers} failovers" if leaders else "not told", verdict),)
 
 
-def becomes_whole(drill: DrillRun) -> Promise:
+def recovers_by_itself(drill: DrillRun) -> Promise:
     """Return whether the cluster healed itself after the faults were undone."""
     limit = f"healthy within {drill.scenario.settle_s:g} s of healing"
     if drill.whole_after_s is None:
-        return Promise("the cluster recovers by itself", limit, drill.stopped or "not whole", Verdict.BROKEN)
+        return Promise("the cluster recovers by itself", limit, drill.stopped or "not recovered", Verdict.BROKEN)
     verdict = Verdict.KEPT if drill.whole_after_s <= drill.scenario.settle_s else Verdict.BROKEN
     return Promise("the cluster recovers by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
 

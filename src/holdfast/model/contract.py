@@ -122,8 +122,8 @@ class BackupTasks:
       left out on purpose are not among them. ``prove(context, asked)``: restores one beside a database of this host,
       and reads it.
     - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
-    - ``restore_part(context, database, target, part, asked)``: restores a part into the running database.
-    - ``restore_files(context, layer, wanted, missing, asked)``: brings back the files that an application had on a host.
+    - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
+    - ``restore_files(context, layer, wanted, missing, asked)``: restores an application's files on a host.
     - ``state_copies``: where the cluster's own state is kept outside of it.
 
     All that are asked about one context return None when its member has nothing to do.
@@ -243,3 +243,8 @@ class Instance:
     component: Component
     layer: Layer
     hosts: tuple[str, ...]
+
+
+def on_all_hosts(spec: Spec, _layer: Layer) -> tuple[str, ...]:
+    """Place a component on every host: a `Component.place` for those that are part of the system."""
+    return tuple(host.name for host in spec.hosts)

@@ -18,7 +18,7 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.drain import drained
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, look
-from holdfast.runner.gate import lasting, let_finish, observe_only, standbys, wait_for, wait_for_standbys
+from holdfast.runner.gate import lasting, leads, let_finish, observe_only, standbys, wait_for, wait_for_standbys
 from holdfast.runner.manifest import to_act
 from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
 from holdfast.runner.releases import pieces_of
@@ -235,7 +235,7 @@ def split(
 
 def _turn(design: Design, member: Member, readings: Mapping[Member, Reading]) -> tuple[bool, bool, Member]:
     """Return when it is a member's turn: a leader comes last, and who is in the middle of something late."""
-    return _leads(design, member, readings), member in readings and bool(readings[member].busy), member
+    return leads(design, member, readings), member in readings and bool(readings[member].busy), member
 
 
 def _interrupts(changes: Iterable[Change]) -> bool:
@@ -245,10 +245,6 @@ def _interrupts(changes: Iterable[Change]) -> bool:
 def _serving(member: Member, readings: Mapping[Member, Reading]) -> bool:
     # One of which nothing is known may serve: it is changed alone.
     return member in readings and readings[member].state is not State.DOWN
-
-
-def _leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
-    return member in readings and readings[member].role in design.components[member.component].leading.roles
 
 
 async def _change_together(

@@ -35,6 +35,11 @@ def in_roles(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tupl
     return tuple(member for member, reading in readings.items() if reading.role in roles)
 
 
+def leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
+    """Return whether a member is known to have a leading role."""
+    return member in readings and readings[member].role in design.components[member.component].leading.roles
+
+
 def refuse_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> None:
     """Raise UnreachableError when one of the members of a component may lead unseen."""
     if doubted := in_doubt(readings, roles):

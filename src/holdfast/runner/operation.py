@@ -12,7 +12,7 @@ from holdfast.model.restore import RecoveryTarget
 from holdfast.model.task import Task
 from holdfast.model.updates import Order
 from holdfast.runner.errors import RunError
-from holdfast.runner.gate import in_roles, refuse_doubt
+from holdfast.runner.gate import in_roles, leads, refuse_doubt
 from holdfast.runner.plan import Plan
 
 NO_BACKUPS = "this cluster has no backups: add backup: {} under layers, and apply"
@@ -112,7 +112,7 @@ def prove(design: Design, asked: datetime, readings: Mapping[Member, Reading]) -
         found = ((each.host, make(design.contexts[each], asked)) for each in design.of(name)) if make else ()
         if tasks := {host: task for host, task in found if task}:
             # Of several databases, the one that is tested counts first.
-            others = [host for host, task in tasks.items() if not _leads(design, task.member, readings)]
+            others = [host for host, task in tasks.items() if not leads(design, task.member, readings)]
             steps.append(tasks[_least_busy(design, others or tasks, readings)])
     if not steps:
         raise RunError(NO_BACKUPS)
@@ -186,10 +186,6 @@ def restore_files(
         if make and context.host.name not in without
     )
     return tuple(task for task in tasks if task)
-
-
-def _leads(design: Design, member: Member, readings: Mapping[Member, Reading]) -> bool:
-    return member in readings and readings[member].role in design.components[member.component].leading.roles
 
 
 def _least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:

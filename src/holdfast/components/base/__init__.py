@@ -1,14 +1,14 @@
 """The operating system of every host: names, time, journal, kernel settings."""
 
-from holdfast.components.base.build import build, declare, place
+from holdfast.components.base.build import build, declare
 from holdfast.components.base.probes import probes
 from holdfast.components.base.symptoms import SYMPTOMS
-from holdfast.model.contract import Component, Diagnostics
+from holdfast.model.contract import Component, Diagnostics, on_all_hosts
 
 component = Component(
     name="base",
     purpose="the settings of the operating system",
-    place=place,
+    place=on_all_hosts,
     declare=declare,
     build=build,
     probes=probes,

@@ -17,11 +17,6 @@ PACKAGES = ("ca-certificates", "chrony", "curl", "distro-info-data", "openssl", 
 JOURNAL_UNIT, SYSCTL_UNIT, CLOCK_UNIT = "systemd-journald.service", "systemd-sysctl.service", "chrony.service"
 
 
-def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host."""
-    return tuple(host.name for host in spec.hosts)
-
-
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Nothing is offered and nothing needed."""
     return Declaration()

@@ -1,13 +1,12 @@
 """What only this engine can suffer: a store that is full or damaged, a certificate that has expired."""
 
 import json
-from collections.abc import Callable
 
 from holdfast.components.etcd.build import CLIENT_PORT, TLS, UNIT, data_folder
 from holdfast.components.etcd.probes import TLS_OPTIONS, curl_options
-from holdfast.components.injections import expire_certificate, said
+from holdfast.components.injections import expire_certificate, on_each_member, said
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
@@ -67,7 +66,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_leader",
             "the leader of the database goes on, as long as all members confirm it",
             "the store is full (alarm NOSPACE): compact and defragment it, then disarm the alarm",
-            _each(known, _nospace),
+            on_each_member(known, _nospace),
             ("E3",),
         ),
         Fault(
@@ -76,7 +75,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "leader",
             "nobody notices",
             "the dcs was led on {hosts}: losing that host costs an election of the dcs, too",
-            _each(known, _lead),
+            on_each_member(known, _lead),
         ),
         Fault(
             "etcd-store",
@@ -84,7 +83,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the member puts its store aside and joins anew; nobody notices",
             "the store of etcd on {hosts} was damaged; it joined the others anew, without it",
-            _each(known, _damage),
+            on_each_member(known, _damage),
             ("D7",),
         ),
         Fault(
@@ -93,16 +92,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "dcs_follower",
             "the other members keep the quorum; nobody notices",
             "the certificate of etcd on {hosts} has expired, so new connections to it are refused",
-            _each(known, _expire),
+            on_each_member(known, _expire),
             ("E6",),
         ),
     )
-
-
-def _each(
-    known: dict[str, Context], injection: Callable[[Context], Injection]
-) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
-    return lambda targets, _hypervisor: tuple(injection(known[host]) for host in targets.hosts if host in known)
 
 
 def _nospace(context: Context) -> Injection:

@@ -1,13 +1,13 @@
 """A packet filter whose rules are derived, not written."""
 
-from holdfast.components.firewall.build import build, declare, place
+from holdfast.components.firewall.build import build, declare
 from holdfast.components.firewall.probes import probes
-from holdfast.model.contract import Component
+from holdfast.model.contract import Component, on_all_hosts
 
 component = Component(
     name="firewall",
     purpose="blocks every connection that the design does not need",
-    place=place,
+    place=on_all_hosts,
     declare=declare,
     build=build,
     probes=probes,

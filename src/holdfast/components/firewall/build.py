@@ -19,11 +19,6 @@ SMALL_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
 
 
-def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host."""
-    return tuple(host.name for host in spec.hosts)
-
-
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Nothing is offered and nothing needed."""
     return Declaration()

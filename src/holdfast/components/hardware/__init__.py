@@ -1,13 +1,13 @@
 """Disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
 
-from holdfast.components.hardware.build import build, declare, place
+from holdfast.components.hardware.build import build, declare
 from holdfast.components.hardware.probes import probes
-from holdfast.model.contract import Component
+from holdfast.model.contract import Component, on_all_hosts
 
 component = Component(
     name="hardware",
     purpose="early warning of failing disks, memory and network cards",
-    place=place,
+    place=on_all_hosts,  # A design does not know which ones are virtual.
     declare=declare,
     build=build,
     probes=probes,

@@ -12,11 +12,6 @@ REPORT = f"/var/lib/{NAME}/report.json"
 MODULES = ("__init__", "__main__", "device", "history", "smart", "sysfs")
 
 
-def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host: a design does not know which ones are virtual."""
-    return tuple(host.name for host in spec.hosts)
-
-
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Nothing is offered and nothing needed."""
     return Declaration()

@@ -1,13 +1,13 @@
 """Updates of packages, one host at a time: the same program for `holdfast patch` and for the schedule."""
 
-from holdfast.components.patcher.build import build, check, declare, look_after, place
+from holdfast.components.patcher.build import build, check, declare, look_after
 from holdfast.components.patcher.probes import probes
-from holdfast.model.contract import Component, Monitoring, Rules
+from holdfast.model.contract import Component, Monitoring, Rules, on_all_hosts
 
 component = Component(
     name="patcher",
     purpose="installs updates, one host at a time",
-    place=place,
+    place=on_all_hosts,
     declare=declare,
     build=build,
     probes=probes,

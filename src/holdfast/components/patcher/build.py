@@ -20,11 +20,6 @@ SERVICE = "holdfast-patch.service"
 MODULES = ("__init__", "__main__", "apt", "gate", "lock", "patch_steps", "pending", "queries", "restarts", "state")
 
 
-def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host."""
-    return tuple(host.name for host in spec.hosts)
-
-
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Hosts ask each other how they are. Only those that run the dcs speak to it, for all others."""
     needs = (Need("dcs", first=False, flow=False),) if spec.patch_every else ()

@@ -1,13 +1,13 @@
 """The cluster's own certificates."""
 
-from holdfast.components.pki.build import build, declare, place
+from holdfast.components.pki.build import build, declare
 from holdfast.components.pki.probes import probes
-from holdfast.model.contract import Component
+from holdfast.model.contract import Component, on_all_hosts
 
 component = Component(
     name="pki",
     purpose="renews the certificates inside the cluster",
-    place=place,
+    place=on_all_hosts,
     declare=declare,
     build=build,
     probes=probes,

@@ -14,11 +14,6 @@ PROBE, RENEW = f"{LIBRARY}/pki-probe", f"{LIBRARY}/pki-renew"
 SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
 
 
-def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Every host."""
-    return tuple(host.name for host in spec.hosts)
-
-
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     """Certificates are values, not a service: nothing is offered on a port."""
     return Declaration()

@@ -1,11 +1,10 @@
 """What only this engine can suffer: its postmaster, one session, its supervisor, its slots, pages, certificates."""
 
-from collections.abc import Callable
-
 from holdfast.components.injections import (
     expire_certificate,
     hang_unit,
     kill_unit,
+    on_each_member,
     reload_unit,
     run_beside,
     said,
@@ -14,7 +13,7 @@ from holdfast.components.injections import (
 from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
+from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
@@ -144,12 +143,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     return (*_processes(known), *_sessions(known), *_data(known))
 
 
-def _each(
-    known: dict[str, Context], injection: Callable[[Context], Injection]
-) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
-    return lambda targets, _hypervisor: tuple(injection(known[host]) for host in targets.hosts if host in known)
-
-
 def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
     return (
         Fault(
@@ -158,7 +151,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "PostgreSQL on {hosts} was killed by signal 9; Patroni noticed at once",
-            _each(known, _postmaster_kill),
+            on_each_member(known, _postmaster_kill),
             ("A1",),
         ),
         Fault(
@@ -167,7 +160,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "one session on {hosts} died by signal 9, so PostgreSQL reset all: look for memory or an operator",
-            _each(known, _backend_kill),
+            on_each_member(known, _backend_kill),
             ("A2",),
         ),
         Fault(
@@ -176,7 +169,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE if _early(known) else "old sessions go on; new ones hang, for Patroni does not fail over for that",
             "PostgreSQL on {hosts} takes connections and never begins a session, but its leader key is renewed",
-            _each(known, _postmaster_hang),
+            on_each_member(known, _postmaster_hang),
             ("A3",),
         ),
         Fault(
@@ -185,7 +178,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "Patroni comes back and finds its PostgreSQL; nothing acknowledged is lost",
             "Patroni on {hosts} was killed by signal 9 while its PostgreSQL stayed up",
-            _each(known, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")),
+            on_each_member(known, lambda context: kill_unit(context.host.name, own_names(context).unit, whom="main")),
             ("A4",),
         ),
         Fault(
@@ -194,7 +187,7 @@ def _processes(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             _SAFE,
             "Patroni on {hosts} stopped renewing the leader key while its PostgreSQL stayed up; another leads since",
-            _each(known, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")),
+            on_each_member(known, lambda context: hang_unit(context.host.name, own_names(context).unit, whom="main")),
             ("A4",),
             hold_s=40.0,
         ),
@@ -253,7 +246,7 @@ def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "open sessions go on; new ones are refused with the reason, and no role changes",
             "the connections of {hosts} are used up by idle sessions of one client",
-            _each(known, _use_up),
+            on_each_member(known, _use_up),
             ("B8",),
         ),
         Fault(
@@ -262,7 +255,7 @@ def _sessions(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "the slot does not fill the disk: Patroni drops what it does not know, and a limit holds for the rest",
             "a replication slot on {hosts} keeps WAL that nobody reads",
-            _each(known, _make_slot),
+            on_each_member(known, _make_slot),
             ("B9",),
         ),
     )
@@ -303,7 +296,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "leader",
             "another one leads, and this one is rebuilt from it; nothing acknowledged is lost",
             "the data directory on {hosts} was deleted: Patroni has rebuilt it from the leader",
-            _each(known, _delete),
+            on_each_member(known, _delete),
             ("D10",),
         ),
         Fault(
@@ -312,7 +305,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "replica",
             _UNTOUCHED,
             "page 0 of one table is damaged on {hosts} only: rebuild that replica from the leader",
-            _each(known, _corrupt),
+            on_each_member(known, _corrupt),
             ("D7",),
         ),
         Fault(
@@ -321,7 +314,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "everyone",
             "an old leader that cannot be rewound is rebuilt automatically, and follows",
             "pg_rewind failed on {hosts}, so it was rebuilt from the leader",
-            _each(known, _break_rewind),
+            on_each_member(known, _break_rewind),
             ("D9",),
             hold_s=150.0,
         ),
@@ -331,7 +324,7 @@ def _data(known: dict[str, Context]) -> tuple[Fault, ...]:
             "replica",
             _UNTOUCHED,
             "the certificate of PostgreSQL and Patroni on {hosts} has expired",
-            _each(known, _expire),
+            on_each_member(known, _expire),
             ("E6",),
         ),
     )

@@ -11,14 +11,13 @@ from holdfast.design.planning.prices import Prices, ServerClass
 class Load:
     """Requests a second in the busiest minutes of the busiest day: today, and in a year.
 
-    ``factors``: the steps from the answer to these figures, as (figure, meaning). ``per_day``: the requests of a
-    usual day in a year. ``data_gb``, ``uploads_gb``: in three years. ``logs_gb``: for as long as logs are kept.
+    ``factors``: the steps from the answer to these figures, as (figure, meaning).
+    ``data_gb``, ``uploads_gb``: in three years. ``logs_gb``: for as long as logs are kept.
     """
 
     today_per_s: float
     planned_per_s: float
     factors: tuple[tuple[str, str], ...]
-    per_day: float
     data_gb: float
     uploads_gb: float
     logs_gb: int

@@ -51,7 +51,6 @@ def load_of(answers: Answers) -> Load:
         today_per_s,
         today_per_s * answers.growth,
         ((str(traffic), "usually"), *per_second, *steps),
-        per_day,
         answers.data_gb + YEARS * answers.data_growth_gb,
         answers.uploads_gb + YEARS * answers.uploads_growth_gb,
         _up(lines * LINE_GB, LEAST_LOGS_GB),

@@ -53,7 +53,7 @@ class LoadPace:
     may take when the load stops.
     """
 
-    front: CustomerPace = field(default_factory=CustomerPace)
+    customers: CustomerPace = field(default_factory=CustomerPace)
     order_reads_per_s: float = 0.5
     sql_writes_per_s: float = 10.0
     sql_reads_per_s: float = 1.0

@@ -59,21 +59,21 @@ class CustomerLoad(Load):
 
     async def start(self, begun_s: float) -> None:
         """Let the customers in; see `Load.start`."""
-        self._issuer.begin(self._pace.front.reads_per_s, self._read, begun_s)
+        self._issuer.begin(self._pace.customers.reads_per_s, self._read, begun_s)
         if self.is_shop:
-            self._issuer.begin(self._pace.front.writes_per_s, self._order, begun_s)
+            self._issuer.begin(self._pace.customers.writes_per_s, self._order, begun_s)
             self._issuer.begin(self._pace.order_reads_per_s, self._audit, begun_s)
 
     async def _read(self, number: int, intended_s: float) -> None:
         page, started_s = self._pages[number % len(self._pages)], self._clock()
-        made = await shop.read(self._door, page, self._pace.front.read_timeout_s, known=self.is_shop)
+        made = await shop.read(self._door, page, self._pace.customers.read_timeout_s, known=self.is_shop)
         path = STATIC if page == STATIC_PAGE else READ
         done = Request(Kind.READ, path, intended_s, started_s, self._clock(), made.outcome)
         self.note(replace(done, host=made.host, reason=made.reason))
 
     async def _order(self, _number: int, intended_s: float) -> None:
         """Order, and repeat an order that is in doubt under its key until the customer gives up."""
-        key, pace, started_s = f"{self._mark}{uuid4().hex}", self._pace.front, self._clock()
+        key, pace, started_s = f"{self._mark}{uuid4().hex}", self._pace.customers, self._clock()
         made = first = await shop.order(self._door, key, pace.write_timeout_s)
         tries, in_doubt = 1, made.outcome is Outcome.INDETERMINATE
         while made.repeatable and self._clock() - started_s < pace.give_up_s:
@@ -114,7 +114,7 @@ class CustomerLoad(Load):
     async def stop(self) -> None:
         """Let nobody in any more, wait for those inside; see `Load.stop`."""
         # What nobody waits for would be missing in the history, but perhaps not in the shop.
-        pace = self._pace.front
+        pace = self._pace.customers
         await self._issuer.stop(pace.give_up_s + 2 * pace.write_timeout_s, lambda: None)
 
     async def read_back(self) -> None:

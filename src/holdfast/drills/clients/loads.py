@@ -62,7 +62,7 @@ class Loads:
         to_sql = SqlConnector(sql, self._tunnels, ca, values[sql.secret], timeout_s) if sql else None
         to_cache = CacheConnector(cache, self._tunnels, ca, values[cache.secret], timeout_s) if cache else None
         self._doors = [door for each in applications for door in (each.door, *each.others)]
-        self.fronts = {
+        self.customers = {
             each.name if len(applications) > 1 else "": CustomerLoad(
                 Doors((each.door, *each.others)), pace, run, clock, each.page
             )
@@ -84,12 +84,12 @@ class Loads:
     def _named(self) -> tuple[tuple[str, Load], ...]:
         """Every load with the application that it visits, "" for the only one and for loads that visit none."""
         data: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache)
-        return (*self.fronts.items(), *(("", each) for each in data if each is not None))
+        return (*self.customers.items(), *(("", each) for each in data if each is not None))
 
     async def start(self) -> None:
         """Make what the loads need, open all sessions, then begin all at once.
 
-        Raises LoadError, or ReadBackError, when the cluster is not fit for it.
+        Raises LoadError when the cluster is not fit for it.
         """
         if self._to_sql:
             await set_up(self._to_sql, (*ledger.TABLES, *register.TABLES, *bank.TABLES))

@@ -87,7 +87,7 @@ def result_of(drill: DrillRun, leader: str, promised_rto_s: float) -> DemoResult
     Raises DrillError when the orders could not be read back, for then nothing can be said of them.
     """
     (fault,), loads = drill.faults, drill.loads
-    shop = next((each for each in loads.fronts.values() if each.is_shop), None)
+    shop = next((each for each in loads.customers.values() if each.is_shop), None)
     orders = shop.history if shop else None
     if not shop or not orders or not orders.final:
         raise DrillError(f"the orders could not be counted: {', '.join(drill.unread.values()) or 'there is no shop'}")
