@@ -121,7 +121,7 @@ ASKED_BACK = {
     "visits: \0": "NUL",
     "\tvisits: 1": "tab",
     "a0: &a0 [1]\n" + "".join(f"a{it + 1}: &a{it + 1} [*a{it}, *a{it}, *a{it}]\n" for it in range(20)): "more than",
-    **dict.fromkeys(("", "{}", "a shop", "- 1"), "holds no answers"),
+    **dict.fromkeys(("", "{}", "a shop", "- 1"), "contains no answers"),
 }
 
 

@@ -85,7 +85,7 @@ class Site:
 
     @asynccontextmanager
     async def injector(self) -> AsyncIterator[Injector]:
-        injector = Injector(self.connect, limit_s=30)
+        injector = Injector(self.connect, timeout_s=30)
         try:
             yield injector
         finally:
