@@ -182,7 +182,7 @@ def _injected(each: InjectedFault) -> str:
 
 def _paths(paths: Sequence[PathNumbers]) -> str:
     head = (
-        "way in",
+        "client path",
         "acknowledged",
         "in doubt",
         "took effect",

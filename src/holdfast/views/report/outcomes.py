@@ -199,7 +199,7 @@ def phases(drill: DrillRecord) -> tuple[tuple[str, float], ...]:
 
 
 def healed(drill: DrillRecord) -> str:
-    """Return how the cluster became whole again."""
+    """Return how the cluster recovered."""
     if drill.by_hand:
         return f"by hand: {drill.by_hand}"
     if drill.whole_after_s is None:
