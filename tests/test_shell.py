@@ -13,7 +13,7 @@ import house
 from holdfast.components import registry
 from test_contract import probes
 
-SHELLCHECK = Path(sys.executable).with_name("shellcheck")
+SHELLCHECK = str(Path(sys.executable).with_name("shellcheck"))
 SHEBANG = re.compile(rb"#!(/usr)?/bin/(env )?(ba)?sh\b")
 Scripts = Iterator[tuple[str, str]]
 
@@ -30,7 +30,7 @@ class Given(ChainableUndefined):
     def __iter__(self) -> Iterator["Given"]:
         return iter([self])
 
-    def __call__(self, *_: object) -> "Given":
+    def __call__(self, *_: object) -> "Given":  # type: ignore[override]
         return self
 
 

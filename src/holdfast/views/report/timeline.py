@@ -1,4 +1,4 @@
-"""The timeline of a drill as SVG: faults, one lane for each client path with its gaps, and what was seen happening."""
+"""The timeline of a drill as SVG: faults, a lane for each client path with its gaps, and observed events."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
