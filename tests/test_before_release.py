@@ -145,7 +145,7 @@ AT = {name: datetime(2026, 12, 24, hour, tzinfo=UTC) for name, hour in (("old", 
         (10, ("old", "new"), True, "runs again"),
         (10, ("new",), False, "runs again"),
         (8, ("old", "new"), False, "runs again"),
-        (10, ("old",), False, "the present one, old, fits the data"),
+        (10, ("old",), False, "the current one, old, matches the data"),
     ],
 )
 def test_a_restore_says_which_releases_went_live_after_that_moment(

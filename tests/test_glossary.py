@@ -10,7 +10,8 @@ import house
 RETIRED = {
     r"front.door": "edge",
     r"patience": "timeout",
-    r"(known|security) holes?": "vulnerability",
+    # In quotes it is the name under which earlier audits were saved.
+    r'(known|security) holes?\b(?!")': "vulnerability",
     r"trial restore": "restore test",
     r"give_back|giving\.py": "partial restore",
     r"\bforesee\(": "weaknesses",

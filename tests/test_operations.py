@@ -57,13 +57,13 @@ def test_a_task_outlives_the_connection_and_the_same_command_follows_it_to_its_e
     a.loses_operator = True
     with pytest.raises(WireError, match="Run the same command to follow it"):
         carry_out(lab, operation)
-    with pytest.raises(LockedError, match=r"began 'holdfast switchover --layer database' .* goes on"):
+    with pytest.raises(LockedError, match=r"began 'holdfast switchover --layer database' .* is still running"):
         lab.apply()
     a.loses_operator = False
     lab.roles(a="replica", b="leader")
     carry_out(lab, operation)
     assert a.done == ["switch "]
-    assert any("it goes on: the lead moves" in text for text in lab.told)
+    assert any("it is still running: the lead moves" in text for text in lab.told)
     lab.apply()
 
 

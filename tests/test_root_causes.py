@@ -15,7 +15,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Directory, File, Package, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner.log_excerpts import JournalLine, failure_reason, was_stopped
-from holdfast.runner.onhost import evidence
+from holdfast.runner.onhost import evidence, users
 from holdfast.runner.root_causes import (
     BlockedConnection,
     Cause,
@@ -180,7 +180,7 @@ def test_a_server_tells_closed_ports_from_open_ones() -> None:
 
 
 def test_a_server_tells_what_belongs_to_somebody_else(tmp_path: Path) -> None:
-    me = evidence.name_of(os.getuid())
+    me = users.user_name(os.getuid())
     (tmp_path / "deep").mkdir()
     (tmp_path / "deep" / "file").touch()
     assert evidence.wrong_owner(tmp_path, me) == []

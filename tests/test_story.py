@@ -43,7 +43,7 @@ def drill(back_s: float = 3.0, *, lost: int = 0, whole_after_s: float | None = 4
         loads=SimpleNamespace(
             begun_s=0.0,
             ended_s=END_S,
-            fronts={"": customers},
+            customers={"": customers},
         ),
     )
     return cast("DrillRun", seen)

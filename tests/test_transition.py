@@ -132,7 +132,7 @@ def stores(lab: Lab) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("then", ["cde", "abc"])
-@pytest.mark.parametrize("cut", ["telling", "store@e joins", "store@b leaves", "clearing b", "changing web@c"])
+@pytest.mark.parametrize("cut", ["introducing", "store@e joins", "store@b leaves", "clearing b", "changing web@c"])
 def test_a_cut_apply_goes_on_or_back(tmp_path: Path, cut: str, then: str) -> None:
     lab = running_lab(tmp_path)
 

@@ -47,7 +47,7 @@ def test_a_long_task_goes_on_without_its_operator_and_is_found_again(cluster: La
     refused = cluster.holdfast("switchover", "-y", expect=75).stderr
     assert re.search(rf"{member.host}: locked: .* began 'holdfast long task' since .* \(a long task\)", refused)
     with pytest.raises(RunError, match="a long task failed: exit code 3: first words / last words"):
-        carry_out("it goes on", lambda: cluster.inside(member.host, "touch", MAY_END))
+        carry_out("it is still running", lambda: cluster.inside(member.host, "touch", MAY_END))
     assert cluster.inside(member.host, "cat", BEGUN) == "\n"
     assert cluster.inside(member.host, "systemctl", "--failed", "--plain", "--no-legend") == ""
     cluster.inside(member.host, "rm", BEGUN, MAY_END)
