@@ -73,7 +73,7 @@ def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> N
     readings = dict(status.members)
     standby = {each.name for each in design.spec.hosts if status.term and each.site != status.term.site}
     if standby == set(hosts) and status.serving:
-        # A whole site begins anew, as a copy of the one in charge.
+        # A whole site begins again, as a copy of the one in charge.
         return
     if reasons := [reason for host in hosts for reason in irreplaceable(design, host, readings)]:
         hint = "bring the other members back first, or the old machine; nothing was changed"

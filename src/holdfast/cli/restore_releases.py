@@ -16,7 +16,7 @@ KEEP = "--keep-release"
 def release_steps(cluster: Cluster, data: str, at: datetime | None, keep: bool) -> tuple[MatchRelease, ...]:
     """Return how each application comes to fit its data, which a component keeps and which go back to a moment.
 
-    ``at``: None for the newest there is. ``keep``: the live release stays, and prepares the data anew.
+    ``at``: None for the newest there is. ``keep``: the live release stays, and prepares the data again.
     """
     return tuple(
         MatchRelease(

@@ -95,7 +95,7 @@ class Archive:
     """The content of a `Source` (``source`` is its name) unpacked into a directory that is made once, whole.
 
     ``beside``: another one, whose directories are found in it, too, where it has none of that name.
-    One whose files are damaged is unpacked anew; if a `Link` leads to it, that restarts ``unit``.
+    One whose files are damaged is unpacked again; if a `Link` leads to it, that restarts ``unit``.
     """
 
     path: str

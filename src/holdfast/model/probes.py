@@ -105,7 +105,7 @@ class Watch:
     - ``role``: the name of the role, the same for all members that could have it ("database leader").
     - ``activity``: what the one that has it does ("leads the database").
     - ``argv``: a command, run as root on the member's host for the whole drill. It answers every line of its
-      standard input by one line, and is started anew when it ends: a process for every answer costs too much.
+      standard input by one line, and is started again when it ends: a process for every answer costs too much.
     - ``question``: that line.
     - ``read``: a pure reader of an answer; None for an answer from which nothing can be told.
     """

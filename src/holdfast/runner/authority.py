@@ -47,7 +47,7 @@ def successor(authority: Pair, now: datetime) -> Pair:
 
 
 def renewed_authority(authority: Pair, now: datetime) -> Pair:
-    """Return the CA, signed anew when it ends soon or cannot delegate yet.
+    """Return the CA, signed again when it ends soon or cannot delegate yet.
 
     Key and name stay: whoever trusts the old one or the new one accepts whatever either signed directly.
     """

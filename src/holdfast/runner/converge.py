@@ -108,7 +108,7 @@ async def take_over(ctx: RunContext, plan: Plan) -> None:
 
 
 async def _apply_stage(ctx: RunContext, stage: Sequence[str], before: Mapping[Member, Reading]) -> None:
-    """Make the changes of a stage in rounds, looking anew each time: one change may bring another about.
+    """Make the changes of a stage in rounds, looking again each time: one change may bring another about.
 
     (A parameter that is written needs a restart, and only the engine knows.) What interrupts nobody goes first.
     """

@@ -37,7 +37,7 @@ class MatchRelease:
     """After a restore, an application's release is matched to its data; nothing is done if they match already.
 
     ``release``: the one that is live. ``back_to`` chooses the one that they fit, and returns the design with it; None
-    when that is not wanted or no longer there: then the live one prepares the data anew.
+    when that is not wanted or no longer there: then the live one prepares the data again.
     """
 
     component: str

@@ -81,7 +81,7 @@ class Vault:
         return self._values.setdefault(RECOVERY, "-".join(groups))
 
     def values_for(self, design: Design, now: datetime) -> dict[str, str]:
-        """Return all values a design names; what is missing or runs out soon is made anew (in memory).
+        """Return all values a design names; what is missing or runs out soon is made again (in memory).
 
         Certificates live on the servers: ``NAME.crt`` and ``NAME.key`` stay marks for them to fill in. ``NAME.pem``
         is a fresh one for a server that needs it, ``NAME/issuer.pem`` what it renews that by.

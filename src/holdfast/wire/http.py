@@ -58,7 +58,7 @@ class HttpDoor:
 
     ``name``: the name that is asked for there, when the address alone does not say which site is meant.
 
-    After a failure all connections are made anew, at most once in ``renewal_s``: when a floating address has moved,
+    After a failure all connections are made again, at most once in ``renewal_s``: when a floating address has moved,
     every old connection leads to a machine that is gone; but when machines are only overloaded, handshakes for every
     request would keep them so. ``connect_timeout_s`` bounds the making of a connection.
     ``connections``: how many there may be at once, 0 for as many as there are requests.

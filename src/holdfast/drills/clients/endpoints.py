@@ -151,7 +151,7 @@ def _server(binding: Binding[Terms]) -> Server:
 
 
 class Tunnels:
-    """Tunnels from here to ports of hosts, by SSH connections of their own; one that broke is made anew.
+    """Tunnels from here to ports of hosts, by SSH connections of their own; one that broke is made again.
 
     So every client runs here, on one clock, while its session comes from the host itself.
     """

@@ -81,7 +81,7 @@ async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaita
 
 
 async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
-    """Make the tables of the loads anew; what an earlier drill left goes. Raises LoadError."""
+    """Make the tables of the loads again; what an earlier drill left goes. Raises LoadError."""
     words = (*connector.dialect.drop, *connector.dialect.create, *statements)
     await at_leader(connector, partial(_run_all, statements=words), SETUP_TIMEOUT_S)
 

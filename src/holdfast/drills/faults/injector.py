@@ -22,7 +22,7 @@ class InjectionError(Exception):
 class Injector:
     """Injects faults and undoes them. ``connect`` opens a wire to a place (a host, or HYPERVISOR).
 
-    Wires are kept, and opened anew when they broke: a cut network breaks them. ``timeout_s``: how long undoing waits
+    Wires are kept, and opened again when they broke: a cut network breaks them. ``timeout_s``: how long undoing waits
     for a place to answer.
     """
 

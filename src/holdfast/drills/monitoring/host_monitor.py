@@ -1,4 +1,4 @@
-"""One machine under watch: a stream of events, opened anew when it breaks."""
+"""One machine under watch: a stream of events, opened again when it breaks."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -85,7 +85,7 @@ class HostMonitor:
             self._lines.put_nowait(f"probe {number}\n".encode())
 
     async def keep(self) -> None:
-        """Watch until `end`; a stream that breaks is opened anew as soon as the machine answers again."""
+        """Watch until `end`; a stream that breaks is opened again as soon as the machine answers again."""
         wire: Wire | None = None
         while not self._over.is_set():
             wire = wire or await self._open()
