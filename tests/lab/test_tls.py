@@ -27,7 +27,7 @@ import sys
 from importlib.machinery import SourceFileLoader
 sys.path.insert(0, "/usr/local/lib/holdfast")
 renew = SourceFileLoader("renew", "/usr/local/lib/holdfast/pki-renew").load_module()
-print(*renew.keep([]), sep="\\n")
+print(*renew.renew_all([]), sep="\\n")
 """
 
 

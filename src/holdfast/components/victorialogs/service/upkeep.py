@@ -29,7 +29,7 @@ INSERT = f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=hos
 FORM = "application/x-www-form-urlencoded"
 # With any other the server answers well, and keeps nothing.
 LINES = "application/stream+json"
-# New lines are found a timestamp after they were taken, and not in their order.
+# New lines are found a moment after they were taken, and not in their order.
 SETTLED_S = 15.0
 # Of a host that this server never heard of nothing may be on its way; of one that is dead since yesterday neither.
 SILENT_S = 86400.0
