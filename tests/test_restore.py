@@ -22,7 +22,7 @@ from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget
+from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.task import Task
 from holdfast.runner.operation import Operation, open_copy, prove, restoration
 from holdfast.wire.base import Address
@@ -294,6 +294,12 @@ def test_a_restore_that_has_not_ended_can_be_given_up() -> None:
 def test_a_search_without_success_says_why() -> None:
     with pytest.raises(NoRecoveryTargetError, match="nothing was restored here yet"):
         read_moments(Output(1, stderr="nothing was restored here yet, so there is nothing to undo\n"))
+
+
+def test_a_search_on_a_host_with_older_programs_says_to_apply_first() -> None:
+    older = Output(1, stderr="/usr/bin/python3: No module named postgres_tool.recovery_target\n")
+    with pytest.raises(NoRecoveryTargetError, match="nothing was changed"):
+        Search((), read_moments).targets(older)
 
 
 # A copy beside the database

@@ -53,7 +53,7 @@ def host_library() -> tuple[Part, ...]:
 
     It is early: a timer may start a program in the moment after that was written.
     """
-    folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host")
+    folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
     return (*map(Directory, folders), *(replace(_shipped(name), early=True) for name in _library()))
 
 

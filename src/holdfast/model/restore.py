@@ -55,3 +55,12 @@ class Search:
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[RecoveryTarget, ...]]
     timeout_s: float = 120.0
+
+    def targets(self, output: Output) -> tuple[RecoveryTarget, ...]:
+        """Return what the command has found. Raises NoRecoveryTargetError, also for another version's programs."""
+        if output.exit_code and any(words in output.stderr for words in ("No module named", "ImportError")):
+            raise NoRecoveryTargetError(
+                "its programs are from another version of Holdfast; nothing was changed. Run holdfast apply first. "
+                "If the database is down or half restored, restore it with the version that applied it last"
+            )
+        return self.read(output)

@@ -200,7 +200,7 @@ class Cluster:
                 question = engine.recovery.search(self.design.contexts[member], wanted)
                 answer = await fleet.wires[member.host].run(question.argv, timeout_s=question.timeout_s)
                 try:
-                    return question.read(answer)
+                    return question.targets(answer)
                 except NoRecoveryTargetError as error:
                     reasons.append(f"{member.host}: {error}")
                     if readings[member].role in engine.leading.roles:

@@ -33,14 +33,14 @@ def switchover(context: Context, to_host: str) -> Task:
 
 
 def search(context: Context, wanted: str) -> Search:
-    """Find a moment: an ISO time, or one of the words of `model.restore`."""
+    """Find a recovery target: an ISO time, or one of the words of `model.restore`."""
     return Search((*own_names(context).program("recovery_target"), wanted), read_moments)
 
 
 def read_moments(output: Output) -> tuple[RecoveryTarget, ...]:
     """Read what `service/recovery_target.py` found. Raises NoRecoveryTargetError."""
     if output.exit_code:
-        raise NoRecoveryTargetError(output.stderr.strip() or "no moment was found; does holdfast plan show changes?")
+        raise NoRecoveryTargetError(output.stderr.strip() or "no recovery target was found")
     return tuple(_moment(note) for note in json.loads(output.stdout))
 
 

@@ -13,13 +13,12 @@ import hmac
 import secrets
 import sys
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed, TimedOut
-from holdfast.host.waiting import polls
+from holdfast.host.waiting import retried
 
 from .facts import Facts, read_facts
 from .sessions import member_sql
@@ -161,17 +160,9 @@ def statements(role: Role, found: Catalogue) -> list[str]:
     return made
 
 
-def wait_for_catalogue(facts: Facts) -> Catalogue:
-    """Return what this member has, as soon as its server answers. Raises Failed with the last error."""
-    for _ in polls(SERVER_START_TIMEOUT_S, 0.5):
-        with suppress(Failed):
-            return read_catalogue(facts)
-    return read_catalogue(facts)
-
-
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
     """Create what is missing. ``alone``: commits do not wait for a replica. Raises Failed."""
-    found = wait_for_catalogue(facts)
+    found = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
     if not is_right(roles, found):
         made = [text for role in roles for text in statements(role, found)]
         for text in (*made, *map(removal, retired(roles, found))):
