@@ -11,8 +11,8 @@ import pytest
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.model.parts import File
-from holdfast.model.programs import LIBRARY
+from holdfast.model.parts import Directory, File
+from holdfast.model.programs import LIBRARY, host_library, with_imports
 
 TEXT = """\
 name: shop
@@ -124,3 +124,13 @@ def test_what_a_program_imports_is_on_its_host_and_in_its_path(text: str) -> Non
                 assert str(Path(path).parent) == LIBRARY
                 assert not re.match(r"#!\S+ -\w*[IP]", file.content), path
                 assert not re.search(rf"python3 (-\w+ )*-\w*[IP]\w* (-\w+ )*{path}\s", everything), path
+
+
+def test_the_library_has_its_folders_and_each_module_follows_its_imports() -> None:
+    folders = {part.path for part in host_library() if isinstance(part, Directory)}
+    written: set[str] = set()
+    for path in (Path(part.path) for part in host_library() if isinstance(part, File)):
+        name = ".".join(path.relative_to(LIBRARY).with_suffix("").parts)
+        written.add(name)
+        assert str(path.parent) in folders
+        assert set(with_imports(name)) <= written

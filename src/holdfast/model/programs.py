@@ -51,20 +51,19 @@ def launcher(name: str, start: str) -> File:
 def host_library() -> tuple[Part, ...]:
     """Return `host/`, and the few modules of `model/` that it imports, for the programs of all members of a host.
 
-    It is early: a timer may start a program in the moment after that was written.
+    It is early, and each module follows those that it imports: a timer may start a program at any moment.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
     return (*map(Directory, folders), *(replace(_shipped(name), early=True) for name in _library()))
 
 
-@cache
-def _library() -> list[str]:
-    return sorted({each for name in submodules("holdfast.host") for each in with_imports(name)})
+def _library() -> tuple[str, ...]:
+    return _in_order(submodules("holdfast.host"))
 
 
 def shared(*names: str) -> tuple[File, ...]:
     """Return modules of Holdfast that a program imports, with their own imports, unless `host_library` has them."""
-    return tuple(map(_shipped, sorted({each for name in names for each in with_imports(name)} - {*_library()})))
+    return tuple(map(_shipped, sorted({*_in_order(names)} - {*_library()})))
 
 
 def _shipped(name: str) -> File:
@@ -83,7 +82,11 @@ def _imported(text: str) -> tuple[str, ...]:
     for source, names in _IMPORT.findall(text):
         is_package = bool(submodules(source))
         needed += [f"{source}.{each}" for each in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
-    return tuple(dict.fromkeys(each for one in needed for each in with_imports(one)))
+    return _in_order(needed)
+
+
+def _in_order(names: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(each for name in names for each in with_imports(name)))
 
 
 def probing(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:

@@ -257,5 +257,5 @@ def data(context: Context) -> tuple[str, ...]:
 
 
 def _gate(context: Context) -> str:
-    """Return the file without which no backup is made or tried: only the site in charge has an WAL archive."""
+    """Return the file without which no backup is made or tried: only the site in charge has a WAL archive."""
     return IN_CHARGE if context.spec.sites else ""

@@ -11,7 +11,7 @@ MOST = 8
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that have a database with a WAL, or a repository; none without a layer of this kind."""
+    """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind."""
     if not layer.hosts:
         return ()
     return tuple(sorted({*logged_hosts(spec), *(each.host for each in repositories(spec, layer) if each.host)}))

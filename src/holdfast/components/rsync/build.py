@@ -13,7 +13,7 @@ from holdfast.model.templates import render
 PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
 SERVER, MIRROR = "holdfast-mirror-server.service", "holdfast-mirror.service"
-PACKAGE, MODULES = "files_mirror", ("__init__", "__main__", "copying", "steps")
+PACKAGE = "files_mirror"
 # In socat's words. It verifies the other side by default.
 TLS = f"cert={FOLDER}/host.pem,cafile={FOLDER}/ca.crt,nodelay"
 
@@ -35,7 +35,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     own, facts = f"pki/{PURPOSE}/{context.host.name}", settings(context)
-    programs = package(__package__, PACKAGE, MODULES)
+    programs = package(__package__, PACKAGE)
     identity = f"{value(f'{own}.crt')}\n{value(f'{own}.key')}\n"
     values = facts | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
     return (

@@ -12,7 +12,7 @@ from holdfast.model.templates import render
 
 NAME, PURPOSE, PORT = "holdfast-site", "site", 8470
 UNIT, FOLDER = f"{NAME}.service", f"/etc/{NAME}"
-PACKAGE, MODULES = "site_tool", ("__init__", "__main__", "gate", "gossip")
+PACKAGE = "site_tool"
 COMMAND = (f"{LIBRARY}/site-tool", f"{FOLDER}/settings.json")
 
 
@@ -28,7 +28,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
-    programs = package(__package__, PACKAGE, MODULES)
+    programs = package(__package__, PACKAGE)
     unit = render(__package__, "site.service.j2", name=NAME, command=COMMAND, digest=digest(programs))
     own = f"pki/{PURPOSE}/{context.host.name}"
     return (
