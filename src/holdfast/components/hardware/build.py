@@ -9,7 +9,6 @@ from holdfast.model.templates import render
 NAME = "holdfast-hardware"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
 REPORT = f"/var/lib/{NAME}/report.json"
-MODULES = ("__init__", "__main__", "device", "history", "smart", "sysfs")
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -23,7 +22,7 @@ def build(_context: Context) -> tuple[Part, ...]:
     return (
         # Without smartd: where it finds no disk, it would be a failed unit.
         Package("smartmontools", masked=True, physical_only=True),
-        *package(__package__, "hardware", MODULES),
+        *package(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),
         File(f"/etc/systemd/system/{TIMER}", render(__package__, "timer.j2"), unit=TIMER, effect=Effect.RESTART),
         Unit(TIMER),

@@ -16,7 +16,7 @@ CONFIG = "/etc/keepalived/keepalived.conf"
 TOOLS = "/usr/local/lib/holdfast"
 INTERFACE, RELEASE, PROBE = f"{TOOLS}/vip-interface", f"{TOOLS}/vip-release", f"{TOOLS}/vip-probe"
 # What looks after the host for keepalived: a service of its own.
-PACKAGE, MODULES = "vip_watch", ("__init__", "__main__", "gateway", "peers", "quorum")
+PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_FACTS = "vip-watch.service", "/etc/holdfast/vip.json"
 RUN = HOLDER_FILE.rpartition("/")[0]
 INTERFACE_FILE = "/run/holdfast-vip.conf"
@@ -91,7 +91,7 @@ def _watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
     # It may be away for a moment at any time: the address stays where it is.
     return (
         Package("python3"),
-        *package(__package__, PACKAGE, MODULES, unit=WATCH_UNIT, effect=Effect.RELOAD),
+        *package(__package__, PACKAGE, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(WATCH_FACTS, facts, unit=WATCH_UNIT, effect=Effect.RELOAD),
         File(f"/etc/systemd/system/{WATCH_UNIT}", unit, unit=WATCH_UNIT, effect=Effect.RELOAD),
         Unit(WATCH_UNIT),

@@ -17,7 +17,6 @@ PORT = 7907
 PURPOSE = "patch"
 SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 SERVICE = "holdfast-patch.service"
-MODULES = ("__init__", "__main__", "apt", "gate", "lock", "patch_steps", "pending", "queries", "restarts", "state")
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -41,7 +40,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("python3"),
         Directory(STATE, mode=0o700),
-        *package(__package__, "patch_tool", MODULES),
+        *package(__package__, "patch_tool"),
         launcher("patch", "patch_tool "),
         *shared("holdfast.model.updates"),
         *_certificates(context.host.name, PURPOSE),
