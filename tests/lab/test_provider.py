@@ -99,7 +99,7 @@ def test_an_expired_key_is_reported_until_a_new_one_is_applied(cloud: LabCluster
     cloud.inside(other, "systemctl", "start", "holdfast-announce-dry-run")
     cloud.inside(holder, "systemctl", "restart", "holdfast-announce", check=False)
     said = str(cloud.status())
-    assert "the dry run failed: curl: (22)" in said
+    assert "the dry run failed, so traffic would not follow a failover: curl: (22)" in said
     assert "customers cannot be led here: curl: (22)" in said
     (cloud.folder / "token").write_text(f"Token: {Provider.token}\n")
     cloud.holdfast("apply", "-y")
