@@ -29,6 +29,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import OWN_NAMES, Archive, Effect, File, Link, Part, Secret, Unit, key_of, values_in
 from holdfast.model.probes import Output, Probe, State, reading_of
 from holdfast.model.spec import Spec
+from holdfast.model.templates import program
 
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
@@ -221,7 +222,9 @@ def programs(component: str) -> dict[str, str]:
     # A template that takes no values is a program like any other.
     kinds = ("service/*.py", *(f"templates/*.{kind}.j2" for kind in ("sh", "js", "html", "css")))
     own = (path for kind in kinds for path in sorted(folder.glob(kind)))
-    return {path.read_text(): path.relative_to(folder).as_posix() for path in own} | readers | shared
+    package = f"holdfast.components.{component}"
+    shipped = {path: program(package, path.stem) if path.suffix == ".py" else path.read_text() for path in own}
+    return {text: path.relative_to(folder).as_posix() for path, text in shipped.items()} | readers | shared
 
 
 def golden(component: str) -> dict[str, str]:

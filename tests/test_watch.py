@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from holdfast.components import registry, watcher
-from holdfast.components.watcher.build import MODULES, PACKAGE, settings
+from holdfast.components.watcher.build import PACKAGE, settings
 from holdfast.components.watcher.service import fencing, heartbeats
 from holdfast.components.watcher.service.dcs import Dcs
 from holdfast.components.watcher.service.dcs_json import look_request, metrics, snapshot_of, txn_request
@@ -300,10 +300,9 @@ def test_it_runs_where_it_is_wanted_and_can_be_outvoted() -> None:
 
 def test_all_of_the_service_is_shipped() -> None:
     present = {path.stem for path in (COMPONENTS / "watcher" / "service").glob("*.py")}
-    assert present == set(MODULES)
     design = make_design(load(ROOT / "cluster.yaml"), registry())
     paths = {getattr(part, "path", "") for part in design.parts[Member("watcher", "a")]}
-    assert {f"/usr/local/lib/holdfast/{PACKAGE}/{name}.py" for name in MODULES} <= paths
+    assert {f"/usr/local/lib/holdfast/{PACKAGE}/{name}.py" for name in present} <= paths
 
 
 def test_the_service_knows_its_own_dcs_member_and_the_others() -> None:

@@ -13,6 +13,8 @@ from jinja2.bccache import Bucket
 
 from holdfast.model import quoting
 
+HEAD = "# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.\n"
+
 
 class _Compiled(BytecodeCache):
     """Compiled templates, kept where Python keeps compiled modules: every command needs a hundred of them.
@@ -64,8 +66,9 @@ def render(package: str, template: str, **values: object) -> str:
 
 @cache
 def program(package: str, name: str) -> str:
-    """Return ``service/NAME.py`` of a component's package. Raises OSError when there is none."""
-    return (files(package) / "service" / f"{name}.py").read_text()
+    """Return ``service/NAME.py`` of a component's package, with `HEAD`. Raises OSError when there is none."""
+    text = (files(package) / "service" / f"{name}.py").read_text()
+    return text.replace("\n", f"\n{HEAD}", 1) if text.startswith("#!") else HEAD + text
 
 
 @cache

@@ -19,17 +19,17 @@ from holdfast.model.parts import (
     User,
     value,
 )
+from holdfast.model.programs import LIBRARY, package
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import render
 from holdfast.model.terms import AlertsTerms, LogStoreTerms, MetricsStoreTerms, PageTerms, Terms
 
 NAME = "dashboard"
 # For those who come over SSH.
 LOCAL_PORT = 8442
-FOLDER, LIBRARY = f"/etc/{NAME}", "/usr/local/lib/holdfast"
+FOLDER = f"/etc/{NAME}"
 SERVICE, SOCKET = f"{NAME}.service", f"{NAME}.socket"
 CERTIFICATE, SESSIONS = f"pki/{NAME}", f"{NAME}/sessions"
-MODULES = ("__init__", "__main__", "answers", "forecast", "history", "login", "sources", "web")
 STATIC = ("index.html", "login.html", "page.css", "page.js")
 
 
@@ -82,8 +82,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _own("settings.json", _settings(context, page)),
         # (It is no secret, but nobody wants to read how it differs.)
         _own("topology.svg", value(PICTURE)),
-        Directory(f"{LIBRARY}/{NAME}"),
-        *(_restarting(f"{LIBRARY}/{NAME}/{name}.py", program(__package__, name)) for name in MODULES),
+        *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
         *(_restarting(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC),
         *_units(page),
     )

@@ -12,7 +12,7 @@ from holdfast.model.damaged_data import put_aside
 from holdfast.model.monitoring import MetricsTerms, page_url
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, value
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import render
+from holdfast.model.templates import HEAD, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
 
 EXPORTER_PORT, SERVER_PORT, ALERTS_PORT, MESH_PORT = 9100, 9090, 9093, 9094
@@ -27,7 +27,6 @@ TLS = f"{FOLDER}/tls"
 BLOCK = "/usr/local/lib/holdfast/prometheus-block"
 # Where Debian's packages have their data.
 TSDB, TOLD = "/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager"
-HEAD = "# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.\n"
 
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:

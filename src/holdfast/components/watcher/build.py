@@ -14,10 +14,6 @@ from holdfast.model.terms import DcsTerms
 
 # The name of the Python package as it is on the servers.
 PACKAGE = "holdfast_watch"
-MODULES = (
-    *("__init__", "__main__", "crashes", "dcs", "dcs_json", "fencing", "hangs", "heartbeats", "killing", "local"),
-    *("local_dcs", "protocol", "self_fencing", "settings", "values", "watcher"),
-)
 # Below this nobody could outvote the leader's host.
 HOSTS_MIN = 3
 
@@ -101,7 +97,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("python3"),
         Package("nftables"),
         Directory(LIBRARY),
-        *package(__package__, PACKAGE, MODULES),
+        *package(__package__, PACKAGE),
         Directory("/etc/holdfast"),
         Directory(names.tls, mode=0o700),
         *_certificates(names, context.host.name),
@@ -139,7 +135,7 @@ def settings(context: Context) -> dict[str, object]:
         "hosts": {binding.host.name: binding.host.address for binding in databases},
         "port": own.port,
         # The service restarts with it.
-        "program": digest(package(__package__, PACKAGE, MODULES)),
+        "program": digest(package(__package__, PACKAGE)),
         # With asynchronous replication no promise of replicas can bind the leader.
         "synchronous": context.spec.promises.durability is not Durability.PERFORMANCE,
         "ours": f"/holdfast-watch/{context.spec.name}{own.own}/",

@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What is run once for each release, before it is live; and for which releases that was done.
 
 before-release SETTINGS known RELEASE                  exit code 0 when it was done for that release

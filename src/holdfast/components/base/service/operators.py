@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Who may log in: base-operators check|settle USER LIST
 
 The user's authorized_keys becomes a copy of the list. It is no file of the design: those are removed when the design

@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Before etcd starts: etcd-start DATA NAME PEER_URL CLIENT_URL…
 
 A member that has data just starts. One without data asks the others (CLIENT_URLs): when they know it as a member that

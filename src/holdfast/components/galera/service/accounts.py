@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Databases and their owners: galera-tool accounts FACTS apply|check"""
 
 import os

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Give the cluster a third vote, without keeping data: galera-tool arbitrate FACTS NOTE
 
 Galera's `garbd` does the voting. Left alone it would outlive a clean stop of both servers as a cluster without data,

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Full backups, and archiving of the binlog between them: galera-tool archive FACTS VERB
 
 upkeep        archive new binlog, and start the backup's unit when one is due: every half minute

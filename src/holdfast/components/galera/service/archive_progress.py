@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What this host records of archiving, backups and restore tests, for its next run and for the probe."""
 
 from dataclasses import dataclass, field, replace

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The binlog's format, as far as backups must know it: where each transaction begins, its number, and its time.
 
 All members give a transaction the same GTID (`wsrep_gtid_mode`), so the binlog of one goes on where that of another

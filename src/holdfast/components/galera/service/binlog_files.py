@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """This host's binlog files, and how one is replayed.
 
 galera-tool binlog_files FACTS files                     its files, as JSON

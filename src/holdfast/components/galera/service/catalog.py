@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The backup catalog: which full backup and which binlog files lead to a recovery target. Pure.
 
 A **history** is the life of a cluster from one restore to the next; Galera names it by a UUID. Transaction numbers

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Which member bootstraps a cluster that is down. Pure: each decides by itself, and all reach the same result.
 
 A member that does not run does not change. So all have the same facts, whenever they decide, and one rule:

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What the programs know of their member: the facts that the design wrote, and the files that they share."""
 
 from dataclasses import dataclass, field

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Bootstrap a cluster without members that are lost for good: galera-tool force FACTS [HOST…]
 
 Without a host it only says what would be lost. A named host gets a full state transfer if it ever comes back.

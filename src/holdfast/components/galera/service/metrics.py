@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A server's metrics, in the text format of Prometheus. Pure.
 
 Those that MariaDB counts have the names that its usual exporter gives them, so ready-made charts understand them.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Restore a table or a database into the running server: galera-tool partial_restore FACTS TARGET DATABASE TABLE
 
 TARGET is a `state.RecoveryTarget` as JSON. One of the two names may be empty. Nothing is overwritten.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Ask members for their state, as JSON over HTTPS."""
 
 from collections.abc import Collection

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Have the running server reload its certificates and parameters: galera-tool reload FACTS"""
 
 import sys

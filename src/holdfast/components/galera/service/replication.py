@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """MariaDB's asynchronous replication from the other site, and the dump with which it begins."""
 
 import gzip

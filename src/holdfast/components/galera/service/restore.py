@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Point-in-time recovery of the whole cluster: galera-tool restore FACTS VERB RESTORE
 
 prepare  this member restores the backup beside the database, which keeps running

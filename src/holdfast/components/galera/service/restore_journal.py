@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What a host remembers of restores. Root writes these files, and everybody may read them."""
 
 from pathlib import Path

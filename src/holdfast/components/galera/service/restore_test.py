@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The restore test: galera-tool restore_test FACTS weekly|now
 
 weekly  restore a backup beside the database, read all of it, and remove it; not on the writer

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Point-in-time recovery into a copy beside the database: galera-tool restored_copy FACTS TARGET
 
 As a program it opens a copy for people to look into. TARGET is a `state.RecoveryTarget` as JSON.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Which member takes the writes. Pure.
 
 The name of the writer is a row in the database itself. All members see changes of it in the same order, and a member

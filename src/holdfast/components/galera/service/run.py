@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Run the server: galera-tool run FACTS
 
 It recovers this host's position, waits until the cluster runs or this member may bootstrap it, and then becomes the

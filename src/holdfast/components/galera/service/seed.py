@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The first data of a cluster: galera-tool seed FACTS [STANDBY]
 
 systemd runs it when no member has data, on the one that would bootstrap the cluster (`run.py`). If the database has

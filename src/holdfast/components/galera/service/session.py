@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A session on this host's server, through its socket. The server knows us by our system user."""
 
 import errno

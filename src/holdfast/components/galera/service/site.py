@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A member of a database with two sites: galera-tool site FACTS SETTINGS
 
 Every member keeps itself read-only unless its site may write, and reports to the other site. The one that is named in

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What a database does at two sites: pure rules. `tests/test_galera_sites.py` tries them in every order of events.
 
 The site in charge writes a heartbeat, which reaches the other site in order with all data. The last one is marked as

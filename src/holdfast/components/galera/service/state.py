@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What a member tells of itself at ``/state``, and the restore journal that is part of it. Pure.
 
 Members of two versions read each other's JSON during an apply, so no field is ever renamed.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Serve this member's health, and see to it that there is a writer: galera-tool status FACTS
 
 - ``/writer``, ``/replica`` and ``/serves`` (either, at the site in charge) answer 200 when clients may be sent here

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The way to the backup repositories, which only root can open. In the server's folders its own user acts."""
 
 import json

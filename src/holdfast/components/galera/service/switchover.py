@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Make another member the writer: galera-tool handover FACTS [HOST]
 
 First this member is drained. New sessions wait at the routers. A young session belongs to one request, as in PHP, and

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """patch VERB: the commands of a host that concern its updates. Requests and answers are JSON.
 
 Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd work and answer.

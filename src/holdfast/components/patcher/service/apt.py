@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Packages: what apt would change, keeping the former versions, installing, and going back."""
 
 import os

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Whether a host may leave, and whether it is back. Pure: each function returns its objections, none for yes."""
 
 from collections import Counter

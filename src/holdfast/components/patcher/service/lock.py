@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The lock in the dcs by which hosts take turns on a schedule: a key with the name of its holder.
 
 It has no lease, or the next host would begin while the holder hangs in its firmware. Hosts of the dcs take and

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """One host's turn: prepare, leave, install, restart or reboot, return.
 
 Each phase is written down before it begins and is safe to repeat, so the turn goes on after a reboot or a power cut.

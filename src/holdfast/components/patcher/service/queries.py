@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What hosts ask each other: one word, answered by a line of JSON. No question makes a host change itself."""
 
 import json

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What still runs old code after an update, and whether only a reboot helps.
 
 Not `needrestart -b`: its package brings Perl and hooks into apt, where one changed setting would restart a database

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What the patcher knows of its host: the facts that the design gives it, and its state on disk."""
 
 from collections.abc import Iterator, Mapping, Sequence

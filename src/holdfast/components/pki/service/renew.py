@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """pki-renew: renew the certificates of this host, without its operator.
 
 Each has an issuer beside it that can sign for the same names only. A certificate that expires soon is renewed and

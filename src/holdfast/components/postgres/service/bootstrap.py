@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The bootstrap of a cluster that has backups: postgres-tool bootstrap FACTS OPTION…, with the options of `initdb`.
 
 Patroni runs it on one member when there is no database yet. If there is a backup under this name, all servers were

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Tests parameters before any member gets them: postgres-tool configtest FACTS FILE…
 
 It starts a throw-away server with them, in a folder of its own and without a port, and opens a session. If that

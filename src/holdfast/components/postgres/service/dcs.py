@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The database's keys in the dcs: Patroni's, and ours for restores."""
 
 import json

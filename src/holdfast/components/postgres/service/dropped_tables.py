@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Finds the last DROP or TRUNCATE of a table or database, in the WAL that is still on this server.
 
 WAL names objects by number only. The catalogue row that held the name is dead, but stays on its page until the room

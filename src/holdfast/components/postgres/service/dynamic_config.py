@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Patroni's dynamic configuration, which all members share through the dcs: postgres-tool dynamic_config FACTS VERB …
 
 configure FILES  sets it to FILES merged; an operator's pause stays

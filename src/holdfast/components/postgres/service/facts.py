@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What the programs must know about the member that they work for."""
 
 from dataclasses import dataclass

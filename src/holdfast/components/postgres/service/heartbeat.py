@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The heartbeat by which a standby site knows its lag, and all else that a member reports to the other site."""
 
 import json

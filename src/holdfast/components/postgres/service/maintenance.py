@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Routine care of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS TURN measured|given
 
 1. Limits the WAL that replication slots may keep, by the room on this disk (``measured``), unless the cluster file

@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Records an application's releases in its database, and watches the locks of a migration there.
 
 migrations ENVIRONMENT USER list NAME            as JSON: the releases of an application, and when they were noted

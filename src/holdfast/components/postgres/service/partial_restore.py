@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Partial restore: one table or database of a restored copy is loaded into production, with its owner's rights."""
 
 import os

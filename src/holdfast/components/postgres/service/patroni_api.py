@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Patroni's REST API, and what its answers mean."""
 
 import json

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What a server tells about itself without a session: postmaster.pid, its processes, and the errors that it logs."""
 
 import os

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Point-in-time recovery of one data directory: a backup is put in place, and WAL is replayed up to the target.
 
 Nothing here whose length grows with the data has a timeout. Only the unit that we run in may end it.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Finds the recovery target: postgres-tool recovery_target FACTS latest|undo|before-drop|TIME (ISO 8601)
 
 Prints a JSON list of `RestoreNote`: first a restore that was begun with the same argument, then a new one.

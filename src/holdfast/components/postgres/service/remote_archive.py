@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """WAL that the other site's leader can no longer stream is fetched from its archive.
 
 The leader serves it through an SQL session of `rewinder`, a role that may read all its files anyway. So no host needs

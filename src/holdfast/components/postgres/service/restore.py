@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Point-in-time recovery of the whole cluster: postgres-tool restore FACTS VERB NOTE
 
 hold NOTE     stops this member; none starts again before one has the restored data

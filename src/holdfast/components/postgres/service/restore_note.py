@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The note in the dcs that describes a restore, and the rule by which members wait for it."""
 
 import json

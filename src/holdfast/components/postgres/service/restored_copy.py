@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """postgres-copy: runs a backup that was restored into a folder of its own, beside production.
 
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Roles and databases: postgres-tool roles FACTS check|apply FILE
 
 The leader makes them, replicas receive them. Passwords leave this process only as SCRAM verifiers, so neither the

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """How PostgreSQL's own programs are run, psql above all: as its system user, on its own host.
 
 The owner of a database decides what its tables, views, defaults and checks run. So none of that ever runs as the

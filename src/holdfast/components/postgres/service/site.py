@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A member of a database with two sites: postgres-tool site FACTS SETTINGS VERB
 
 run              reconciles Patroni's ``standby_cluster`` with the term, and reports to the other site

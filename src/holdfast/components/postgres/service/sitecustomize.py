@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Three patches to Patroni. Python loads this module before Patroni, and before nothing that Patroni starts.
 
 They rely on Patroni's private names, and an update may change those. So each first checks what it replaces and reads.

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """What a database does at two sites: pure rules. `tests/test_sites_model.py` checks them in every order of events."""
 
 from collections.abc import Collection, Mapping

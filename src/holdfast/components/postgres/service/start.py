@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Runs before Patroni starts: postgres-tool start FACTS VARIABLE HOST:PORT…
 
 1. Removes a stale postmaster.pid. After a power cut another process may have that number, and PostgreSQL would

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A planned change of leader, run on the leader's host: postgres-tool switchover FACTS [CANDIDATE]"""
 
 import select

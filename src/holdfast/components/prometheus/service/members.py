@@ -1,5 +1,4 @@
 #!/usr/bin/python3
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """prometheus-members PROBES TEXTFILE: asks all members of this host how they are, as `holdfast status` does.
 
 PROBES: the questions, and who understands the answers. TEXTFILE: the metrics, for the node exporter.

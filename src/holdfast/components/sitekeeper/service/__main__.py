@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """site-tool SETTINGS: keeps the term and this host's gate. site-tool SETTINGS TERM: gives it a new term, as JSON."""
 
 import sys

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Whether a host may serve. `tests/test_sites_model.py` checks this rule in every order of events."""
 
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Every host streams its `Message` to all others at both sites, over connections that stay open."""
 
 import ssl

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A cache as seen from one of its hosts: what is known of it, and how its servers and sentinels are asked."""
 
 import grp

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """Empties the cache of a site that is no longer in charge: cache-tool flush FACTS"""
 
 import sys

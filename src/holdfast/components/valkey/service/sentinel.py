@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """This host's sentinel: cache-tool sentinel FACTS start|timing
 
 start   before it starts: write its start file from its base and what it remembered

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """This host's server: cache-tool server FACTS start|reload
 
 start   before it starts: write its start file, which says whom it follows

@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """A switchover to a replica that loses no acknowledged write: cache-tool handover FACTS [ADDRESS]"""
 
 import re

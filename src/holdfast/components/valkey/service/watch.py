@@ -1,4 +1,3 @@
-# Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 """The role of this host's cache, for who asks several times a second: cache-tool watch FACTS
 
 One line for every line of standard input. "master 2": the primary, with two good replicas ("-": they do not matter);
