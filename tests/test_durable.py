@@ -48,8 +48,9 @@ def test_a_file_is_flushed_before_it_is_seen_and_its_name_afterwards(home: Path,
 
 
 def test_a_directory_is_flushed_with_all_in_it_before_it_is_seen(home: Path, calls: list[str]) -> None:
-    with files.drafted(home / "release") as draft:
+    with files.scratch(home) as draft:
         (draft / "page").write_text("text")
+        files.move(draft, home / "release")
     assert calls[:3] == ["syncfs", "rename to release", "fsync home/"]
 
 

@@ -51,9 +51,6 @@ class FakeHypervisor:
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
         return paper("lose", *hosts, str(percent))
 
-    def drop(self, host: str, protocol: str) -> Injection:
-        return paper("drop", host, protocol)
-
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         return paper("delay", host, str(delay_ms), str(jitter_ms))
 

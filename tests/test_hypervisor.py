@@ -77,10 +77,9 @@ def test_the_same_cut_has_the_same_table_and_another_cut_another() -> None:
         HYPERVISOR_OF_LAB.cut((("a", "b"),)),
         HYPERVISOR_OF_LAB.lose(("a",), 30),
         HYPERVISOR_OF_LAB.lose(("b",), 30),
-        HYPERVISOR_OF_LAB.drop("a", "arp"),
     ]
     tables = {injection.heal for injection in (one, *others)}
-    assert len(tables) == 5
+    assert len(tables) == 4
 
 
 def test_a_table_is_put_in_force_as_a_whole_and_removed_whether_it_is_there_or_not() -> None:
@@ -93,14 +92,11 @@ def test_a_table_is_put_in_force_as_a_whole_and_removed_whether_it_is_there_or_n
     assert injection.evidence[0].argv == ("nft", "-j", "list", "table", "bridge", table)
 
 
-def test_loss_and_protocols_go_both_ways() -> None:
+def test_loss_goes_both_ways() -> None:
     lossy = rules(HYPERVISOR_OF_LAB.lose(("a",), 30))
     share = "numgen random mod 100 < 30 counter drop"
     assert lossy["forward"] == [f"iifname {A} {share}", f"iifname != {A} oifname {A} {share}"]
     assert lossy["input"][-1] == f"iifname {A} numgen random mod 100 < 30 counter drop"
-    silent = rules(HYPERVISOR_OF_LAB.drop("a", "vrrp"))
-    assert f"iifname {A} ip protocol 112 counter drop" in silent["forward"]
-    assert len(rules(HYPERVISOR_OF_LAB.drop("a", "dns"))["forward"]) == 8
 
 
 def test_between_two_machines_that_share_a_loss_a_frame_is_lost_once() -> None:
@@ -117,8 +113,6 @@ def test_what_makes_no_sense_is_refused() -> None:
     for percent in (0, 101):
         with pytest.raises(LabError, match="from 1 to 100"):
             HYPERVISOR_OF_LAB.lose(("a",), percent)
-    with pytest.raises(LabError, match="there are: vrrp, arp, dns"):
-        HYPERVISOR_OF_LAB.drop("a", "http")
     with pytest.raises(LabError, match="there are: a, b, c"):
         HYPERVISOR_OF_LAB.cut((("a", "x"),))
     for ask in (

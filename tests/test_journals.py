@@ -21,7 +21,6 @@ from holdfast.drills.monitoring.journals import (
     text_of,
     units_of,
 )
-from holdfast.model.component import Declaration
 from holdfast.model.contract import Component, Drills
 from holdfast.model.fault import Milestone
 from holdfast.model.member import Member
@@ -124,7 +123,7 @@ def test_the_units_of_a_member_are_those_it_has_and_those_its_probes_name() -> N
 
 def test_only_steps_of_the_database_and_of_its_guides_are_a_failover() -> None:
     """A component of another layer has a failover of its own; one without a layer leads clients to all of them."""
-    guide = Component("guide", lambda *_: Declaration(), lambda _context: (), lambda *_: ("a",))
+    guide = Component("guide", lambda _context: (), place=lambda *_: ("a",))
     parts = {
         "store": replace(TOYS["store"], drills=Drills(milestones=STEPS[:3])),
         "web": replace(TOYS["web"], drills=Drills(milestones=(Milestone("route", "web.service", "other"),))),

@@ -24,10 +24,9 @@ from holdfast.drills.judgement import (
     runs_to_its_end,
     served_by_two,
     without_writes,
-    worst,
 )
 from holdfast.drills.maintenance import MaintenanceResult
-from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict
+from holdfast.drills.record import Moment, PathNumbers, Promise, Verdict, worst
 from holdfast.drills.scenario import PlannedFault, Scenario, other_seed
 from holdfast.model.errors import Exit
 

@@ -75,7 +75,7 @@ def _needs_edge(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
 
 
 def _toy(name: str, kind: str, options: type[Options] = Options, **powers: Any) -> Component:
-    return Component(name, _declare, _nothing, kind=kind, options=options, **powers)
+    return Component(name, _nothing, _declare, kind=kind, options=options, **powers)
 
 
 TOYS = {
@@ -86,8 +86,8 @@ TOYS = {
         _toy("ancient", "database"),
         _toy("sql", "database", default=True, rules=Rules(check=_two)),
         _toy("front", "edge", EdgeOptions),
-        Component("helper", _declare, _nothing, _everywhere, rules=Rules(check=_needs_edge)),
-        Component("ground", _declare, _nothing, _everywhere, system=True),
+        Component("helper", _nothing, _declare, _everywhere, rules=Rules(check=_needs_edge)),
+        Component("ground", _nothing, _declare, _everywhere, system=True),
     )
 }
 GOOD = """\

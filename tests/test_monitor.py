@@ -13,11 +13,11 @@ import pytest
 from holdfast.components import postgres, valkey
 from holdfast.components.postgres.probes import read_leading
 from holdfast.components.valkey.probes import read_accepting
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, judge, unreachable
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.drills.monitoring import monitor
-from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of, unreachable
+from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of
 from holdfast.drills.monitoring.clocks import tick
 from holdfast.drills.monitoring.host_monitor import Log
 from holdfast.drills.monitoring.invariants import BRIDGE_S, violations
@@ -280,7 +280,7 @@ def test_a_local_address_is_known_by_the_routing_table() -> None:
 
 
 def a_log(*events: dict[str, Any]) -> Log:
-    log = Log("a", 10.0, ticks=[tick(10.0, 10.002, 1.001, 0.0), tick(20.0, 20.002, 11.001, 10.0)])
+    log = Log("a", ticks=[tick(10.0, 10.002, 1.001, 0.0), tick(20.0, 20.002, 11.001, 10.0)])
     log.seen += events
     return log
 
@@ -298,7 +298,7 @@ def test_answers_become_samples_on_the_clock_of_the_drill() -> None:
     assert (first.asked_s, first.answered_s) == pytest.approx((11.0, 11.1))
     assert (first.role, first.by, first.holders, first.mark) == ("leader", "a", ("a",), "4")
     assert second.holders == ("b", "02:00:00:00:00:99")
-    assert samples_of(Log("a", 10.0, seen=log.seen), "a", answers) == ()
+    assert samples_of(Log("a", seen=log.seen), "a", answers) == ()
 
 
 # Findings

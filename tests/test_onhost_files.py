@@ -83,7 +83,6 @@ WRITERS: dict[str, Callable[[Path], object]] = {
     "move away": lambda place: files.move(place, place.parent.parent / "moved"),
     "discard": files.discard,
     "scratch": lambda place: entered(files.scratch(place)),
-    "drafted": lambda place: entered(files.drafted(place)),
     "give": lambda place: archives.give(place, ME + 1 if ME == 0 else ME),
     "locking": lambda place: entered(files.locking(place)),
     "received": lambda place: entered(archives.received(place, 0)),

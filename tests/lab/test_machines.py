@@ -17,7 +17,9 @@ import pytest
 from holdfast.lab import disk, machine, network, processes
 from holdfast.lab.computer import PRIVATE_MOUNTS, systemd_host
 from holdfast.lab.lab import Lab, LabError, MachinePlan, MachineState, lab_obstacle
+from holdfast.lab.machine import HOST_KEY
 from holdfast.lab.plan import bridge_name, link_name, table_name
+from holdfast.lab.processes import directory
 from lab.measurements import Measured
 from lab.site import plan_of_two
 from lab.traces import traces
@@ -70,7 +72,7 @@ def ssh(lab: Lab, name: str, command: str) -> str:
 
     async def session() -> str:
         address = next(one.address for one in lab.plan.machines if one.name == name)
-        known = asyncssh.import_known_hosts(lab.known_hosts())
+        known = asyncssh.import_known_hosts(known_hosts(lab))
         async with asyncssh.connect(address, username="root", client_keys=[KEY], known_hosts=known) as connection:
             done = await connection.run(command, check=True)
             return str(done.stdout).strip()
@@ -123,7 +125,7 @@ def test_a_second_up_starts_only_what_is_missing(lab: Lab) -> None:
 
 
 def test_power_off_is_silent_and_total_and_the_disk_survives(lab: Lab, measured: Measured) -> None:
-    key = lab.known_hosts()
+    key = known_hosts(lab)
     ssh(lab, "b", "echo kept >/root/note; sync /root/note /root")
     with socket.create_connection(("10.79.201.12", 22), timeout=5) as connection:
         assert connection.recv(4) == b"SSH-"
@@ -142,7 +144,7 @@ def test_power_off_is_silent_and_total_and_the_disk_survives(lab: Lab, measured:
     lab.power_off("b")
     lab.power_on("b")
     assert ssh(lab, "b", "cat /root/note") == "kept"
-    assert lab.known_hosts() == key
+    assert known_hosts(lab) == key
 
 
 def test_a_power_cut_loses_what_was_not_flushed(lab: Lab) -> None:
@@ -255,3 +257,9 @@ def test_cgroups_go_when_the_last_process_has_left_them(spare: Lab) -> None:
     time.sleep(0.3)
     machine.remove_cgroups(name)
     assert ending.wait(timeout=5) == 0
+
+
+def known_hosts(lab: Lab) -> str:
+    """The machines' SSH host keys as lines of a known_hosts file."""
+    keys = {one.address: directory(lab.plan.name, one.name) / f"upper/{HOST_KEY}.pub" for one in lab.plan.machines}
+    return "".join(f"{address} {' '.join(path.read_text().split()[:2])}\n" for address, path in keys.items())

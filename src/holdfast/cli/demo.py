@@ -18,7 +18,7 @@ from holdfast.cli.common import (
     open_design,
 )
 from holdfast.cli.drill_environment import environment_of
-from holdfast.cli.drill_suite import play_named, scenario_named
+from holdfast.cli.drill_suite import play, scenario_named
 from holdfast.cli.lab import new_lab
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.design.cluster_status import Status
@@ -64,8 +64,9 @@ def demo(
     result = _power_cut(file, cluster)
     emit(output, result.as_json(), "\n" + "\n".join(story(result)) + "\n")
     code = Exit.OK if result.kept else Exit.UNKNOWN if result.kept is None else Exit.UNSAFE
-    if output is Format.TEXT:
-        code = code or _last_drill(file, design)
+    if output is Format.TEXT and code is Exit.OK:
+        say("\nNow a drill: many kinds of clients, a fault with its evidence, and an exact checker.")
+        code = play(file, environment_of(file, design), scenario_named(design, LAST_DRILL), seed=1, output=output)
     for line in _farewell(file, design):
         say(line)
     raise typer.Exit(code)
@@ -94,11 +95,6 @@ def _power_cut(file: Path, cluster: Cluster) -> DemoResult:
         return result_of(drill, leader, design.spec.promises.rto_s)
     except DrillError as error:
         raise RunError(str(error)) from error
-
-
-def _last_drill(file: Path, design: Design) -> Exit:
-    say("\nNow a drill: many kinds of clients, a fault with its evidence, and an exact checker.")
-    return play_named(file, design, LAST_DRILL, seed=1)
 
 
 def leading_host(design: Design, status: Status) -> str:

@@ -7,7 +7,7 @@ import random
 import sys
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
@@ -15,7 +15,7 @@ from typing import Annotated, Any
 import typer
 
 from holdfast import __version__
-from holdfast.cli.drill_environment import engine_versions, environment_of, experiment
+from holdfast.cli.drill_environment import engine_versions, experiment
 from holdfast.cli.terminal import Format, ask, emit, say, show
 from holdfast.design.design import Design
 from holdfast.design.errors import nearest
@@ -37,11 +37,6 @@ HEALED = "the drill's faults are undone, at the latest by their timers; holdfast
 SeedOption = Annotated[
     int | None, typer.Option("--seed", min=0, max=2_147_483_647, help="Repeat the random choices of an earlier run.")
 ]
-
-
-def play_named(file: Path, design: Design, name: str, seed: int) -> Exit:
-    """Run the drill of a name, print its summary, and return the exit code of its verdict. Raises RunError."""
-    return play(file, environment_of(file, design), scenario_named(design, name), seed, Format.TEXT)
 
 
 def play(file: Path, environment: Environment, scenario: Scenario, seed: int, output: Format) -> Exit:
@@ -145,7 +140,7 @@ def _write_lines(path: Path, operations: Any) -> None:
     with path.open("w") as file:
         for name, history in operations.items():
             for each in history:
-                file.write(json.dumps(each.as_json() | {"path": name}) + "\n")
+                file.write(json.dumps(asdict(each) | {"path": name}) + "\n")
 
 
 def _proof(

@@ -20,7 +20,7 @@ from holdfast.cli.drill_suite import (
 from holdfast.cli.terminal import Format, OutputOption, YesOption, emit, say
 from holdfast.drills.environment import obstacle
 from holdfast.drills.faults.catalogue import scenarios, unsupported
-from holdfast.drills.record import Unsupported, Verdict
+from holdfast.drills.record import Unsupported, worst
 from holdfast.drills.record_json import as_json
 from holdfast.views.report import matrix
 
@@ -55,6 +55,4 @@ def prove(
         proof = asyncio.run(run_drills(environment, suite, playable, missing))
     emit(output, as_json(proof), matrix(proof))
     say(f"the report: {folder.folder}/report.html (also report.md, junit.xml, proof.json)")
-    verdicts = {each.verdict for each in proof.drills}
-    worst = Verdict.BROKEN if Verdict.BROKEN in verdicts else Verdict.UNKNOWN
-    raise typer.Exit(exit_code(Verdict.KEPT if verdicts == {Verdict.KEPT} else worst))
+    raise typer.Exit(exit_code(worst(each.verdict for each in proof.drills)))

@@ -1,11 +1,14 @@
-"""What `check` and `describe` say about every database, derived from the guarantees of its engine."""
+"""What `check` and `describe` say about every database, from its engine's guarantees; where a restore begins."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from holdfast.model.component import Context
 from holdfast.model.contract import Rules
 from holdfast.model.guarantees import Feature, Guarantees
+from holdfast.model.member import Member
 from holdfast.model.note import Note, Topic
+from holdfast.model.probes import Reading, State
 from holdfast.model.spec import Durability, Finding, Layer, Problem, Spec
 
 
@@ -59,3 +62,9 @@ def _notes(spec: Spec, given: Guarantees) -> Iterator[Note]:
         (spec.sites, Topic.RISKS, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS),
     ):
         yield from (Note(topic, text) for text in given.limits(*features) if matters)
+
+
+def restored_first(contexts: Iterable[Context], readings: Mapping[Member, Reading], leader: str) -> str:
+    """Return the host that is restored first: one that does not lead and is healthy, if possible."""
+    sick = {each.host.name: readings[each.member].state is not State.OK for each in contexts}
+    return min(sick, key=lambda host: (host == leader, sick[host], host))

@@ -4,13 +4,14 @@ Nothing here does anything: each function returns the commands. Undoing is safe 
 """
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
+Injections = Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]
 # systemd tells of an end a moment after it; what is older is another drill's.
 _RECENT = "--since=-20s"
 _STATES = """
@@ -175,8 +176,11 @@ def _expired(address: str) -> Callable[[Output], str]:
     return read
 
 
-def on_each_member(
-    known: dict[str, Context], injection: Callable[[Context], Injection]
-) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
-    """Return the `Fault.injections` that inject one on each target host that has a member."""
-    return lambda targets, _hypervisor: tuple(injection(known[host]) for host in targets.hosts if host in known)
+def on_each_host(known: Container[str], injection: Callable[[str], Injection]) -> Injections:
+    """Return what injects one on each target host that is among ``known``."""
+    return lambda targets, _hypervisor: tuple(injection(host) for host in targets.hosts if host in known)
+
+
+def on_each_member(known: dict[str, Context], injection: Callable[[Context], Injection]) -> Injections:
+    """Return what injects one on each target host that has a member."""
+    return on_each_host(known, lambda host: injection(known[host]))

@@ -168,15 +168,16 @@ def stages(instances: Instances, bindings: Iterable[Binding[Terms]]) -> tuple[tu
     for each in bindings:
         if each.need.first and each.client.component != each.server.component:
             waits[each.client.component].add(each.server.component)
-    sorter = TopologicalSorter(waits)
     try:
-        sorter.prepare()
+        return tuple(in_waves(waits))
     except CycleError as error:
         raise BindError(f"components wait for each other: {' → '.join(error.args[1])}") from error
-    return tuple(_groups(sorter))
 
 
-def _groups(sorter: "TopologicalSorter[str]") -> Iterable[tuple[str, ...]]:
+def in_waves(waits: Mapping[str, set[str]]) -> Iterable[tuple[str, ...]]:
+    """Yield names in sorted groups, each name after all that it waits for. Raises CycleError."""
+    sorter = TopologicalSorter(waits)
+    sorter.prepare()
     while sorter.is_active():
         ready = tuple(sorted(sorter.get_ready()))
         yield ready

@@ -1,6 +1,6 @@
 """Judging: what the readings of all members together say about the cluster."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -178,3 +178,9 @@ def what_is_wrong(status: Status | None) -> str:
 def warned(reading: Reading, code: Code, text: str) -> Reading:
     """Return a reading with one more warning."""
     return replace(reading, warnings=by_code((*reading.warnings.items(), (code, text))))
+
+
+def unreachable(members: Iterable[Member], reason: str) -> Mapping[Member, Reading]:
+    """Return the readings of members whose host does not answer."""
+    silent = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
+    return dict.fromkeys(members, silent)

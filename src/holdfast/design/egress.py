@@ -1,7 +1,8 @@
 """What follows from needs and offers for the programs on one host: who may connect to what."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
+from holdfast.design.bind import Declarations
 from holdfast.model.component import Binding, Declaration
 from holdfast.model.egress import Outgoing, Reach, Trusting, UntrustedUser
 from holdfast.model.member import Member
@@ -9,8 +10,6 @@ from holdfast.model.spec import Spec
 from holdfast.model.terms import Terms
 
 LOCAL = "127.0.0.1"
-
-Declarations = Mapping[Member, Declaration]
 
 
 def outgoing(spec: Spec, host: str, declarations: Declarations, bindings: Sequence[Binding[Terms]]) -> Outgoing:
@@ -55,12 +54,8 @@ def _trusting(spec: Spec, declarations: Declarations, bindings: Sequence[Binding
     for each in bindings:
         if each.offer.trusting and each.need.flow:
             users[each.server, each.offer.port].add(declarations[each.client].user)
-    return tuple(
-        sorted(
-            (
-                Trusting(spec.host(member.host).address, port, tuple(sorted(found - {""})))
-                for (member, port), found in users.items()
-            ),
-            key=lambda each: (each.address, each.port),
-        )
+    ports = (
+        Trusting(spec.host(member.host).address, port, tuple(sorted(found - {""})))
+        for (member, port), found in users.items()
     )
+    return tuple(sorted(ports, key=lambda each: (each.address, each.port)))

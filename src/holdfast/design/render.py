@@ -1,7 +1,5 @@
 """Rendering: every file of a design in plain form, so that nothing of a cluster is hidden from its owner."""
 
-from collections.abc import Iterable
-
 from holdfast.design.design import Design
 from holdfast.model.parts import (
     Archive,
@@ -30,13 +28,9 @@ def rendered(design: Design) -> dict[str, str]:
         for member in design.on(host.name):
             parts = design.parts[member]
             files |= {f"{host.name}{part.path}": readable(part.content) for part in parts if isinstance(part, File)}
-            lines += [f"# {member.name}", *_sentences(parts), ""]
+            lines += [f"# {member.name}", *filter(None, map(sentence, parts)), ""]
         files[f"{host.name}/PARTS.txt"] = "\n".join(lines)
     return files
-
-
-def _sentences(parts: Iterable[Part]) -> list[str]:
-    return [line for part in parts if (line := sentence(part))]
 
 
 def sentence(part: Part) -> str:

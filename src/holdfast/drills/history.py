@@ -1,9 +1,8 @@
 """The history of a run: every request that clients began, and how it ended."""
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
 
 
 class Kind(StrEnum):
@@ -57,10 +56,6 @@ class Request:
     def failed_tries(self) -> int:
         """How many of its tries got no good answer."""
         return self.tries - 1 if self.ok else self.tries
-
-    def as_json(self) -> dict[str, Any]:
-        """Return the request as plain data."""
-        return asdict(self)
 
 
 History = tuple[Request, ...]

@@ -15,7 +15,16 @@ from holdfast.drills.check.verdict import overall
 from holdfast.drills.drill import READ_PATHS, WRITE_PATHS, DrillRun
 from holdfast.drills.history import History, Kind, Outcome, of_application, without_application
 from holdfast.drills.maintenance import MaintenanceResult
-from holdfast.drills.record import CheckResult, DrillRecord, LatencyPoint, Moment, PathNumbers, Promise, Verdict
+from holdfast.drills.record import (
+    CheckResult,
+    DrillRecord,
+    LatencyPoint,
+    Moment,
+    PathNumbers,
+    Promise,
+    Verdict,
+    worst,
+)
 from holdfast.drills.scenario import SITE_FAILOVER, SITE_SWITCH, Scenario
 
 # A cache that replicates without waiting may lose what it acknowledged when its primary was failing already: one that
@@ -314,23 +323,10 @@ def recovers_by_itself(drill: DrillRun) -> Promise:
     return Promise("the cluster recovers by itself", limit, f"{drill.whole_after_s:.1f} s", verdict)
 
 
-def worst(verdicts: Iterable[Verdict]) -> Verdict:
-    """Return the verdict of several: broken outweighs unknown, unknown outweighs kept."""
-    found = set(verdicts)
-    return next(each for each in (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT) if each in found)
-
-
 def first_broken(promises: Iterable[Promise]) -> str:
     """Return the sentence for the first promise that is not kept."""
-    return next(
-        (
-            f"{each.sentence}: {each.measured} (target {each.target})."
-            for wanted in (Verdict.BROKEN, Verdict.UNKNOWN)
-            for each in promises
-            if each.verdict is wanted
-        ),
-        "",
-    )
+    unkept = (each for wanted in (Verdict.BROKEN, Verdict.UNKNOWN) for each in promises if each.verdict is wanted)
+    return next((f"{each.sentence}: {each.measured} (target {each.target})." for each in unkept), "")
 
 
 def moments_of(drill: DrillRun) -> tuple[Moment, ...]:
@@ -351,8 +347,7 @@ def points_of(drill: DrillRun) -> tuple[LatencyPoint, ...]:
 def old_side_acked_s(drill: DrillRun) -> float | None:
     """Return how long after the fault the old leader still acknowledged writes; None when nobody else took over."""
     writes = [each for each in _sql_writes(drill) if each.timeline is not None]
-    if not writes or (newest := max(each.timeline or 0 for each in writes)) == min(
-        each.timeline or 0 for each in writes
-    ):
+    timelines = {each.timeline or 0 for each in writes}
+    if len(timelines) < 2:
         return None
-    return max(0.0, max(each.ended_s for each in writes if (each.timeline or 0) < newest) - drill.fault_s)
+    return max(0.0, max(each.ended_s for each in writes if (each.timeline or 0) < max(timelines)) - drill.fault_s)

@@ -1,6 +1,6 @@
 """The record of a drill: everything that was seen, as one frozen value that reports are drawn from."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -11,6 +11,15 @@ class Verdict(StrEnum):
     KEPT = "kept"
     BROKEN = "broken"
     UNKNOWN = "unknown"
+
+
+WORST_FIRST = (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT)
+
+
+def worst(verdicts: Iterable[Verdict]) -> Verdict:
+    """Return the worst of verdicts: broken, then unknown, then kept; unknown when there are none."""
+    found = set(verdicts)
+    return next((each for each in WORST_FIRST if each in found), Verdict.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)

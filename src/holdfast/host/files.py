@@ -272,14 +272,6 @@ def scratch(folder: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def drafted(path: Path) -> Iterator[Path]:
-    """Yield a fresh directory that takes its place at ``path`` when the block has ended well: whole or not at all."""
-    with scratch(path.parent) as fresh:
-        yield fresh
-        move(fresh, path)
-
-
-@contextmanager
 def locking(path: Path) -> Iterator[TextIO]:
     """Yield the file of a lock, made when it is missing; whoever yields it has not locked it yet."""
     with opened(path.parent, make=True) as folder:

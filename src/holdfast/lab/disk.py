@@ -8,11 +8,11 @@ loses nothing.
 import fcntl
 import os
 import struct
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import LABS, program, run
 from holdfast.lab.plan import LabError
 
@@ -127,11 +127,8 @@ def _lies_on_disk(descriptor: int, place: Path) -> bool:
 
 def wait_released(lab: str) -> None:
     """Wait until no disk of a lab is in use. Raises LabError when that does not come about."""
-    began = time.monotonic()
-    while used := in_use(lab):
-        if time.monotonic() - began > RELEASED_WITHIN_S:
-            raise LabError(f"{used[0]} is still in use though its machine is off")
-        time.sleep(POLL_S)
+    if not holds_within(lambda: not in_use(lab), RELEASED_WITHIN_S, POLL_S):
+        raise LabError(f"{', '.join(in_use(lab))} is still in use though its machine is off")
 
 
 def in_use(lab: str) -> list[str]:

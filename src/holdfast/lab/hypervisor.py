@@ -33,7 +33,8 @@ class LabHypervisor:
             machine_of(self.plan, host)
         name, who = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
         shown = Evidence(module_argv("power", "show", name, *hosts), _said("off", f"{who} no process and no cable"))
-        return _injection(module_argv("power", "off", name, *hosts), power_on.argv(self.plan, *hosts), shown)
+        heal = module_argv("power_on", power_on.plan_text(self.plan), *hosts)
+        return _injection(module_argv("power", "off", name, *hosts), heal, shown)
 
     def freeze(self, host: str) -> Injection:
         """Stop a machine as if its virtual machine were paused; healing lets it go on.
@@ -62,13 +63,6 @@ class LabHypervisor:
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop that share of all frames to and from hosts, at random."""
         return _cut(partitions.lose(self.plan, hosts, percent))
-
-    def drop(self, host: str, protocol: str) -> Injection:
-        """Drop frames of one protocol to and from a host: ``vrrp``, ``arp`` or ``dns``.
-
-        Of ``arp`` the machine's own address stays known to this computer, for SSH.
-        """
-        return _cut(partitions.drop(self.plan, host, protocol))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``."""
@@ -142,11 +136,6 @@ def _lacks_disks(plan: LabPlan) -> str:
 
 def _lacks_nft(plan: LabPlan) -> str:
     """Let the kernel judge a table with all matches that are used, without putting it in force."""
-    host = plan.machines[0].name
-    rules = (
-        partitions.lose(plan, (host,), 50).rules
-        + partitions.drop(plan, host, "vrrp").rules
-        + partitions.drop(plan, host, "dns").rules
-    )
+    rules = partitions.lose(plan, (plan.machines[0].name,), 50).rules
     tried = attempt(Cut(plan.name, "try", rules).tried)
     return "" if tried.returncode == 0 else f"nft refuses rules for bridges: {tried.stderr.strip().splitlines()[0]}"

@@ -93,11 +93,6 @@ class Lab:
         clean = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
         return [*enter, "--", *clean, *(command or ("bash", "--login"))]
 
-    def known_hosts(self) -> str:
-        """The machines' SSH host keys as lines of a known_hosts file."""
-        made = [self._existing(one.name) for one in self.plan.machines]
-        return "".join(f"{one.address} {machine.host_key(self.plan.name, one.name)}\n" for one in made)
-
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.names(self.plan.name)
         stopped = [*slow_link.stop_all(name, hosts), *freezer.thaw_all(name, hosts)]

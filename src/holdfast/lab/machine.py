@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from holdfast.lab import disk, image, network
-from holdfast.lab.computer import LABS, PRIVATE_MOUNTS, detach, run, systemd_host
+from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, run, systemd_host
 from holdfast.lab.plan import (
     LabError,
     LabPlan,
@@ -50,16 +50,13 @@ exec "$@"
 
 # Arguments: the cgroup to remove with all below it. A process that is ending has lost its command line, by which
 # machines are recognised, a moment before it leaves its cgroup: wait for that, 5 s at most.
-REMOVE_CGROUPS = """
-set -eu
-while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
-mount -t cgroup2 cgroup2 /sys/fs/cgroup
+REMOVE_CGROUPS = f"""{MOUNT_CGROUPS}
 tries=0
 while [ $tries -lt 250 ] && grep -qs 'populated 1' "/sys/fs/cgroup/$1/cgroup.events"; do
   sleep 0.02
   tries=$((tries + 1))
 done
-[ ! -d "/sys/fs/cgroup/$1" ] || find "/sys/fs/cgroup/$1" -depth -type d -exec rmdir {} +
+[ ! -d "/sys/fs/cgroup/$1" ] || find "/sys/fs/cgroup/$1" -depth -type d -exec rmdir {{}} +
 rmdir /sys/fs/cgroup/holdfast 2>/dev/null || true
 """
 
@@ -136,12 +133,6 @@ def _host_key() -> tuple[str, str]:
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
     public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
     return private.decode(), public.decode()
-
-
-def host_key(lab: str, host: str) -> str:
-    """The machine's public SSH host key, as in a known_hosts file."""
-    path = directory(lab, host) / "upper" / f"{HOST_KEY}.pub"
-    return " ".join(path.read_text().split()[:2])
 
 
 def start(plan: LabPlan, machine: MachinePlan) -> None:

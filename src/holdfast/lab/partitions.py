@@ -22,11 +22,6 @@ from holdfast.model.fault import Evidence
 from holdfast.model.probes import Output
 
 FORWARD, INPUT, OUTPUT = "forward", "input", "output"
-PROTOCOLS = {
-    "vrrp": ("ip protocol 112",),
-    "arp": ("ether type arp",),
-    "dns": ("udp dport 53", "tcp dport 53", "udp sport 53", "tcp sport 53"),
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,16 +164,6 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in got.forward)
     rules = Rules(sent.forward + from_others, sent.input, got.output)
     return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules)
-
-
-def drop(plan: LabPlan, host: str, protocol: str) -> Cut:
-    """Drop what a machine sends and gets of one protocol. Raises LabError for an unknown one."""
-    if protocol not in PROTOCOLS:
-        raise LabError(f"cannot drop {protocol!r} only; there are: {', '.join(PROTOCOLS)}")
-    machine, rules = machine_of(plan, host), Rules()
-    for match in PROTOCOLS[protocol]:
-        rules += _outward(plan, machine, match=f"{match} ") + _inward(plan, machine, match=f"{match} ")
-    return Cut(plan.name, f"drop {host} {protocol}", rules)
 
 
 def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:

@@ -6,17 +6,11 @@ meanwhile needs no power.
 
 import dataclasses
 import json
-import sys
 from collections.abc import Sequence
 
 from holdfast.lab import machine
 from holdfast.lab.computer import run_main
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-
-
-def argv(plan: LabPlan, *hosts: str) -> tuple[str, ...]:
-    """The command that does it."""
-    return (sys.executable, "-I", "-m", "holdfast.lab.power_on", plan_text(plan), *hosts)
 
 
 def plan_text(plan: LabPlan) -> str:

@@ -14,6 +14,7 @@ import sys
 import time
 from collections import deque
 
+from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import LINKS, attempt, detach, run
 from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
@@ -62,11 +63,8 @@ def _is_served(device: str) -> bool:
 
 def _start(lab: str) -> None:
     detach((sys.executable, "-I", "-m", __name__, lab))
-    began = time.monotonic()
-    while not _is_served(router_name(lab)):
-        if time.monotonic() - began > WITHIN_S:
-            raise LabError(f"the router between the sites of lab {lab} did not start within {WITHIN_S:g} s")
-        time.sleep(POLL_S)
+    if not holds_within(lambda: _is_served(router_name(lab)), WITHIN_S, POLL_S):
+        raise LabError(f"the router between the sites of lab {lab} did not start within {WITHIN_S:g} s")
 
 
 def _attach(device: str) -> int:

@@ -1,7 +1,7 @@
 """Alerts: what an engine finds dangerous in its metrics, and what is known of those that are in force."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -57,13 +57,7 @@ class ActiveAlert:
 
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data, its moment in UTC."""
-        return {
-            "name": self.name,
-            "what": self.what,
-            "remedy": self.remedy,
-            "since": self.since.astimezone(UTC).isoformat(),
-            "urgent": self.urgent,
-        }
+        return asdict(self) | {"since": self.since.astimezone(UTC).isoformat()}
 
 
 @dataclass(frozen=True, slots=True)

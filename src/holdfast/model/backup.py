@@ -1,7 +1,7 @@
 """Backups as they are listed: what each repository has of each database, and how far it reaches."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -74,15 +74,7 @@ class Backups:
             "proven": _moment(self.proven),
             "problem": self.problem,
             "backups": [
-                {
-                    "label": each.label,
-                    "kind": each.kind,
-                    "begun": _moment(each.begun),
-                    "ended": _moment(each.ended),
-                    "data_bytes": each.data_bytes,
-                    "stored_bytes": each.stored_bytes,
-                }
-                for each in self.backups
+                asdict(each) | {"begun": _moment(each.begun), "ended": _moment(each.ended)} for each in self.backups
             ],
         }
 

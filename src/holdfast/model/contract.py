@@ -190,7 +190,7 @@ class Monitoring:
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """One engine. Its name, `declare` and `build` are required; all else is optional.
+    """One engine. Its name and `build` are required; all else is optional.
 
     It is used once for each layer of the spec that it serves, or runs beside. What the file does not name is used at
     most once, for a layer without hosts that bears the component's own name.
@@ -209,8 +209,8 @@ class Component:
     """
 
     name: str
-    declare: Callable[[Spec, Layer, Host], Declaration]
     build: Callable[[Context], tuple[Part, ...]]
+    declare: Callable[[Spec, Layer, Host], Declaration] = lambda _spec, _layer, _host: Declaration()
     place: Callable[[Spec, Layer], tuple[str, ...]] = lambda _spec, layer: layer.hosts
     probes: Callable[[Context], tuple[Probe, ...]] = lambda _context: ()
     purpose: str = ""

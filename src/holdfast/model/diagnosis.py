@@ -1,6 +1,6 @@
 """What lines of a journal mean, and what an outage was, as far as they tell."""
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
 from typing import Any
@@ -62,14 +62,7 @@ class Event:
 
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data, its moment in UTC."""
-        return {
-            "at": self.at.astimezone(UTC).isoformat(timespec="milliseconds"),
-            "host": self.host,
-            "what": self.what,
-            "remedy": self.remedy,
-            "line": self.line,
-            "times": self.times,
-        }
+        return asdict(self) | {"at": self.at.astimezone(UTC).isoformat(timespec="milliseconds")}
 
 
 @dataclass(frozen=True, slots=True)

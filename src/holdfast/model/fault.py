@@ -64,38 +64,27 @@ class Hypervisor(Protocol):
 
     def lacks(self, capability: str) -> str:
         """Return why this hypervisor cannot do that, "" when it can."""
-        ...
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of hosts at the same moment: they lose what they have not flushed. Healing gives it back."""
-        ...
 
     def freeze(self, host: str) -> Injection:
         """Stop all of a machine at once, as a paused virtual machine; its clock goes on."""
-        ...
 
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         """Drop all frames from the first host of each pair to the second. "" stands for all others and clients.
 
         SSH from this computer always passes.
         """
-        ...
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
         """Drop that share of all frames to and from hosts, once for each frame, SSH of this computer excepted."""
-        ...
-
-    def drop(self, host: str, protocol: str) -> Injection:
-        """Drop frames of one protocol to and from a host: ``vrrp`` (IP protocol 112), ``arp`` or ``dns``."""
-        ...
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host."""
-        ...
 
     def slow_disk(self, host: str) -> Injection:
         """Let few writes a second reach a host's disk."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Log lines: what is asked for, what a line tells, and how a server that keeps them is asked."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Any
 
@@ -38,13 +38,8 @@ class LogLine:
 
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data, its moment in UTC."""
-        return {
-            "at": self.at.astimezone(UTC).isoformat(timespec="microseconds"),
-            "host": self.host,
-            "unit": self.unit,
-            "level": LEVELS[self.level],
-            "text": self.text,
-        }
+        at = self.at.astimezone(UTC).isoformat(timespec="microseconds")
+        return asdict(self) | {"at": at, "level": LEVELS[self.level]}
 
 
 @dataclass(frozen=True, slots=True)

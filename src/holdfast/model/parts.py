@@ -222,6 +222,16 @@ class Certificate:
 Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate
 
 
+def systemd_unit(name: str, text: str) -> File:
+    """Return the file of a unit that is restarted when the file changes."""
+    return File(f"/etc/systemd/system/{name}", text, unit=name, effect=Effect.RESTART)
+
+
+def systemd_drop_in(unit: str, text: str) -> File:
+    """Return our settings for the unit of a package, which is restarted when they change."""
+    return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", text, unit=unit, effect=Effect.RESTART)
+
+
 def given(layer: str, variable: str) -> Secret:
     """Return the secret that holds the value which an operator has set for a variable of a layer."""
     return Secret(f"{GIVEN}/{layer}/{variable.lower()}", given=True)

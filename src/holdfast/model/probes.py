@@ -40,6 +40,11 @@ class Output:
         """Whether time ran out: ours and that of timeout(1), or curl's own."""
         return self.exit_code in (124, 28)
 
+    @property
+    def silence(self) -> str:
+        """That a service does not answer, with the first line of what its client said."""
+        return ": ".join(("does not answer", *self.stderr.strip().splitlines()[:1]))
+
 
 @dataclass(frozen=True, slots=True)
 class Reading:
@@ -151,7 +156,7 @@ def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
     return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{more}")
 
 
-def object_in(line: str) -> dict[str, Any]:
+def object_in(line: str | bytes) -> dict[str, Any]:
     """Return the JSON object that a line of an answer holds; an empty one when it holds none."""
     try:
         found = json.loads(line)

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from holdfast.design.cluster_status import UNREACHABLE, warned
+from holdfast.design.cluster_status import unreachable, warned
 from holdfast.design.design import Design
 from holdfast.model.backup import Backups, merged
 from holdfast.model.member import Member
@@ -131,8 +131,7 @@ def _and_silent(
 ) -> dict[Member, Reading]:
     readings = {member: reading for each in answers for member, reading in each.items()}
     for host, reason in {**fleet.unreachable, **failures}.items():
-        silent = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
-        readings |= dict.fromkeys(_those(design, host, only), silent)
+        readings |= unreachable(_those(design, host, only), reason)
     return readings
 
 

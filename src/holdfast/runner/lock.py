@@ -6,7 +6,7 @@ import getpass
 import json
 import socket
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -81,10 +81,8 @@ async def _heartbeats(first: bytes, over: asyncio.Event) -> AsyncIterator[bytes]
     yield first
     while not over.is_set():
         yield b"."
-        try:
+        with suppress(TimeoutError):
             await asyncio.wait_for(over.wait(), HEARTBEAT_S)
-        except TimeoutError:
-            continue
 
 
 def _owner(command: str) -> dict[str, str]:

@@ -1,9 +1,10 @@
 """Finding the journal line that says why a service does not run, and trimming it for a person to read."""
 
-import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+
+from holdfast.model.probes import object_in
 
 # What systemd says whenever a unit starts or ends, whatever the reason. What else it says (a program that is not
 # there, a user that nobody knows) is a reason.
@@ -87,11 +88,7 @@ def plain_text(line: str) -> str:
 
 def _fields(line: str) -> dict[str, str]:
     if line.startswith("{"):
-        try:
-            found = json.loads(line)
-        except ValueError:
-            return {}
-        return {key: str(text) for key, text in found.items()} if isinstance(found, dict) else {}
+        return {key: str(text) for key, text in object_in(line).items()}
     if "msg=" not in line:
         return {}
     return {key: text.strip('"').replace('\\"', '"') for key, text in _PAIR.findall(line)}

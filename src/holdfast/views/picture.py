@@ -1,9 +1,9 @@
 """What a picture of a design shows: its rows from the edge down, and who uses whom. Names no engine."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
-from graphlib import TopologicalSorter
 
+from holdfast.design.bind import in_waves
 from holdfast.design.design import Design
 from holdfast.model.component import Binding
 from holdfast.model.member import Member
@@ -56,7 +56,7 @@ def rows(design: Design) -> tuple[str, ...]:
     for client, server in _pairs(design):
         if client in clients and server in clients and not _above(clients, server, client):
             clients[server].add(client)
-    return tuple(_in_order(TopologicalSorter(clients)))
+    return tuple(name for wave in in_waves(clients) for name in wave)
 
 
 def _pairs(design: Design) -> tuple[tuple[str, str], ...]:
@@ -68,14 +68,6 @@ def _pairs(design: Design) -> tuple[tuple[str, str], ...]:
 
 def _above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
     return any(each == upper or _above(clients, upper, each) for each in clients[lower])
-
-
-def _in_order(sorter: "TopologicalSorter[str]") -> Iterable[str]:
-    sorter.prepare()
-    while sorter.is_active():
-        ready = sorted(sorter.get_ready())
-        yield from ready
-        sorter.done(*ready)
 
 
 def offered(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:

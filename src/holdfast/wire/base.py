@@ -54,22 +54,18 @@ class Wire(Protocol):
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to its end. Exit code 124 when time ran out. Raises WireError."""
-        ...
 
     def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its standard output line by line, while standard input is fed from ``stdin``.
 
         Raises WireError, also when the command fails.
         """
-        ...
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return a port of this computer that leads to a port as the machine itself reaches it.
 
         The same answer every time, for as long as the connection lives. Raises WireError when it is lost.
         """
-        ...
 
     async def close(self) -> None:
         """Give the connection back."""
-        ...

@@ -35,23 +35,18 @@ class CacheSession(Protocol):
 
     async def put(self, key: str, value: str, expire_s: int, *, timeout_s: float) -> None:
         """Set a key that goes away by itself."""
-        ...
 
     async def keys(self, prefix: str, *, timeout_s: float) -> frozenset[str]:
         """Return all keys that begin with a prefix (of letters, digits, ``:``, ``_`` and ``-``)."""
-        ...
 
     async def remove(self, keys: frozenset[str], *, timeout_s: float) -> None:
         """Delete keys."""
-        ...
 
     def hang_up(self) -> None:
         """Give the session up at once."""
-        ...
 
     async def close(self) -> None:
         """End the session."""
-        ...
 
 
 class _Session:

@@ -39,7 +39,6 @@ class Door(Protocol):
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
         """Send one request, with ``data`` as JSON, and return its answer. Raises NotSentError, UnansweredError."""
-        ...
 
 
 @dataclass(slots=True)

@@ -50,15 +50,12 @@ class SqlSession(Protocol):
         Raises RefusedError (``state``: the SQLSTATE) when the server answered with an error, and UnansweredError
         when no whole answer came in time: then the session is over. It never asks the server to cancel anything.
         """
-        ...
 
     def hang_up(self) -> None:
         """Break the line at once; a statement under way ends with UnansweredError."""
-        ...
 
     async def close(self) -> None:
         """End the session."""
-        ...
 
 
 class BulkSession(SqlSession, Protocol):
@@ -69,7 +66,6 @@ class BulkSession(SqlSession, Protocol):
 
         Returns the answer to the last one. Raises what `ask` does.
         """
-        ...
 
 
 class _Session:

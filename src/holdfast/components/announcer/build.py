@@ -4,7 +4,7 @@ import json
 
 from holdfast.model.announce import HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
-from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, literal, value
+from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, literal, systemd_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
@@ -75,4 +75,4 @@ def _service(name: str, verb: str) -> File:
 
 
 def _trigger(unit: str, text: str) -> tuple[Part, ...]:
-    return File(f"/etc/systemd/system/{unit}", text, unit=unit, effect=Effect.RESTART), Unit(unit)
+    return systemd_unit(unit, text), Unit(unit)

@@ -40,6 +40,7 @@ from holdfast.model.parts import (
     Unit,
     User,
     given,
+    systemd_unit,
     value,
 )
 from holdfast.model.recipe import contents, places
@@ -131,7 +132,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *folders_file(context),
         *php_parts(context),
         *_release(context),
-        File(f"/etc/systemd/system/{unit(layer)}", web, unit=unit(layer), effect=Effect.RESTART),
+        systemd_unit(unit(layer), web),
         ports_file(context, unit(layer)),
         File(ended_program(layer), render(__package__, "ended.sh.j2", name=called(layer)), mode=0o755),
         Unit(unit(layer), timeout_s=restart_s(layer)),

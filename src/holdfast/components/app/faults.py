@@ -1,8 +1,9 @@
 """What only an application can suffer here: no memory left."""
 
 from holdfast.components.app.spec import called, options_of, unit
+from holdfast.components.injections import on_each_host
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 from holdfast.model.spec import Layer
@@ -33,10 +34,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     if options_of(layer).image or options_of(layer).php:
         # Its process belongs to podman, which has limits of its own; or has others beside it, which would get more.
         return ()
-
-    def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(_starve(host, layer) for host in targets.hosts if host in hosts)
-
     return (
         Fault(
             "app-memory",
@@ -44,7 +41,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "app",
             "the other hosts serve; what this one cannot answer is an error at most, never a wrong answer",
             "the application on {hosts} has no memory left",
-            injections,
+            on_each_host(hosts, lambda host: _starve(host, layer)),
             ("B6",),
         ),
     )

@@ -10,7 +10,7 @@ from holdfast.components.app.spec import Job, Worker, called, options_of, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import seconds
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_unit, value
 from holdfast.model.programs import digest
 from holdfast.model.spec import Layer
 from holdfast.model.templates import program, render
@@ -79,7 +79,7 @@ def worker_parts(context: Context) -> Iterator[Part]:
         words: dict[str, object] = {"title": title, "owner": unit(layer), "pause_max": PAUSE_MAX}
         words["stop_s"] = seconds(each.stop_within)
         text = unit_file(context, name, each.command, **words)
-        yield File(f"{UNITS}/{name}", text, unit=name, effect=Effect.RESTART)
+        yield systemd_unit(name, text)
         yield ports_file(context, name)
         yield Unit(name, timeout_s=restart_s(layer))
     owner = target(layer)

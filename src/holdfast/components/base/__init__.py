@@ -1,6 +1,6 @@
 """The operating system of every host: names, time, journal, kernel settings."""
 
-from holdfast.components.base.build import build, declare
+from holdfast.components.base.build import build
 from holdfast.components.base.probes import probes
 from holdfast.components.base.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, on_all_hosts
@@ -9,7 +9,6 @@ component = Component(
     name="base",
     purpose="the settings of the operating system",
     place=on_all_hosts,
-    declare=declare,
     build=build,
     probes=probes,
     system=True,

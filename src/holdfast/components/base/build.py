@@ -1,10 +1,10 @@
 """What every host gets before any engine."""
 
 from holdfast.model import damaged_data
-from holdfast.model.component import Context, Declaration
-from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, value
+from holdfast.model.component import Context
+from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, systemd_drop_in, value
 from holdfast.model.programs import host_library
-from holdfast.model.spec import Host, Layer, Spec, Ssh
+from holdfast.model.spec import Ssh
 from holdfast.model.templates import program, render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"
@@ -15,11 +15,6 @@ CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
 POLICY = "/usr/sbin/policy-rc.d"
 PACKAGES = ("ca-certificates", "chrony", "curl", "distro-info-data", "openssl", "socat")
 JOURNAL_UNIT, SYSCTL_UNIT, CLOCK_UNIT = "systemd-journald.service", "systemd-sysctl.service", "chrony.service"
-
-
-def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Nothing is offered and nothing needed."""
-    return Declaration()
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -68,7 +63,7 @@ def _clock() -> tuple[Part, ...]:
     drop_in = render(__package__, "chrony.conf.j2", chronyd=CHRONYD)
     return (
         File(CHRONYD, render(__package__, "chronyd.sh.j2"), mode=0o755, unit=CLOCK_UNIT, effect=Effect.RESTART),
-        File(_drop_in(CLOCK_UNIT), drop_in, unit=CLOCK_UNIT, effect=Effect.RESTART),
+        systemd_drop_in(CLOCK_UNIT, drop_in),
         Unit(CLOCK_UNIT),
     )
 
@@ -84,7 +79,3 @@ def _kernel() -> tuple[Part, ...]:
     content = render(__package__, "sysctl.conf.j2")
     path = "/etc/sysctl.d/60-holdfast.conf"
     return (File(path, content, unit=SYSCTL_UNIT, effect=Effect.RESTART),)
-
-
-def _drop_in(unit: str) -> str:
-    return f"/etc/systemd/system/{unit}.d/holdfast.conf"

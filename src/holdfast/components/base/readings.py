@@ -25,7 +25,8 @@ def read_host(output: Output) -> Reading:
     facts = dict(line.split("=", 1) for line in output.stdout.splitlines() if "=" in line)
     if facts.get("system") in ("initializing", "starting"):
         return Reading(State.STARTING, reason="the host is still starting its units", facts=facts)
-    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in _disks(facts) if _is_nearly_full(each)]
+    nearly_full = (each for each in _disks(facts) if max(each[1:3]) >= DISK_NEARLY_FULL_PERCENT)
+    scarce = [(Code.DISK_NEARLY_FULL, _disk_in_words(each)) for each in nearly_full]
     weak = [(Code.SSH_PASSWORD_LOGIN, PASSWORDS)] if facts.get("ssh passwords") == "yes" else []
     full = [_disk_in_words(each) for each in _disks(facts) if _is_full(each)]
     if broken := [each for each in (_units(facts), _clock(facts), *full) if each]:
@@ -45,10 +46,6 @@ def _disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
         (mount, int(space), int(inodes) if inodes.isdigit() else 0, int(left.removesuffix("MB")))
         for mount, space, inodes, left in sorted(entries)
     ]
-
-
-def _is_nearly_full(disk: tuple[str, int, int, int]) -> bool:
-    return max(disk[1:3]) >= DISK_NEARLY_FULL_PERCENT
 
 
 def _is_full(disk: tuple[str, int, int, int]) -> bool:

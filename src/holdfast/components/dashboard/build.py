@@ -17,6 +17,7 @@ from holdfast.model.parts import (
     Secret,
     Unit,
     User,
+    systemd_unit,
     value,
 )
 from holdfast.model.programs import LIBRARY, package
@@ -138,5 +139,5 @@ def _units(page: Page) -> Iterable[Part]:
     yield File(f"/etc/systemd/system/{SERVICE}", service)
     ports = (PAGE_PORT,) if page.public else ()
     socket = render(__package__, "dashboard.socket.j2", ports=ports, local_port=LOCAL_PORT)
-    yield File(f"/etc/systemd/system/{SOCKET}", socket, unit=SOCKET, effect=Effect.RESTART)
+    yield systemd_unit(SOCKET, socket)
     yield Unit(SOCKET)

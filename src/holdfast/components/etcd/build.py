@@ -2,7 +2,7 @@
 
 from holdfast.components.etcd.readings import QUOTA_BYTES
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms
@@ -40,8 +40,8 @@ def build(context: Context) -> tuple[Part, ...]:
         File(START, program(__package__, "start"), mode=0o755),
         File(MEMBERS, program(__package__, "members"), mode=0o755),
         File(STOP, program(__package__, "stop"), mode=0o755),
-        File(f"/etc/systemd/system/{UNIT}.d/holdfast.conf", _drop_in(context), unit=UNIT, effect=Effect.RESTART),
-        File("/etc/profile.d/holdfast-etcd.sh", _operator_environment()),
+        systemd_drop_in(UNIT, _drop_in(context)),
+        File("/etc/profile.d/holdfast-etcd.sh", render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)),
         Unit(UNIT),
     )
 
@@ -110,7 +110,3 @@ def _drop_in(context: Context) -> str:
         client_url=_client_url(context.host),
         others=[_client_url(peer) for peer in context.peers if peer != context.host],
     )
-
-
-def _operator_environment() -> str:
-    return render(__package__, "operator.sh.j2", port=CLIENT_PORT, tls=TLS)

@@ -13,7 +13,7 @@ def read_etcd(output: Output) -> Reading:
     """Read the two answers, one JSON object a line."""
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if not answers:
-        return Reading(State.DOWN, reason=_silence(output))
+        return Reading(State.DOWN, reason=output.silence)
     health, status = answers[0], answers[1] if len(answers) > 1 else {}
     role = _role(status)
     facts = _facts(status)
@@ -26,10 +26,6 @@ def read_etcd(output: Output) -> Reading:
     if int(facts.get("db_bytes", "0")) > 0.8 * QUOTA_BYTES:
         return Reading(State.DEGRADED, role, "the store is over 80 % of its quota", facts, remedy=_MAKE_ROOM)
     return Reading(State.OK, role, facts=facts)
-
-
-def _silence(output: Output) -> str:
-    return f"does not answer: {output.stderr.strip().splitlines()[0]}" if output.stderr.strip() else "does not answer"
 
 
 def _role(status: Mapping[str, Any]) -> str:

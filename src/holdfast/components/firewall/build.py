@@ -3,9 +3,9 @@
 import re
 from zlib import crc32
 
-from holdfast.model.component import Context, Declaration, Flow
+from holdfast.model.component import Context, Flow
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
 UNIT = "holdfast-firewall.service"
@@ -17,11 +17,6 @@ COMMENT_MAX_BYTES = 127
 # A heartbeat, a vote or an entry of the log; not a snapshot.
 SMALL_BYTES = 1000
 _UNPRINTABLE = re.compile(r"[^ !#-\[\]-~]+")
-
-
-def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Nothing is offered and nothing needed."""
-    return Declaration()
 
 
 def build(context: Context) -> tuple[Part, ...]:

@@ -39,7 +39,21 @@ from holdfast.components.galera.spec import is_arbitrator, options_of
 from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, literal, value
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    Unit,
+    User,
+    literal,
+    systemd_drop_in,
+    systemd_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import backup_options
@@ -116,7 +130,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
         *certificates(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
         *tools,
         File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
-        File(f"/etc/systemd/system/{ARBITRATOR_UNIT}", service, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
+        systemd_unit(ARBITRATOR_UNIT, service),
         Unit(ARBITRATOR_UNIT),
     )
 
@@ -142,8 +156,8 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
             unit=UNIT,
             effect=Effect.RELOAD,
         ),
-        File(
-            f"/etc/systemd/system/{STATUS_UNIT}",
+        systemd_unit(
+            STATUS_UNIT,
             render(
                 __package__,
                 "status.service.j2",
@@ -153,16 +167,12 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
                 status=tool("status"),
                 folder=SEEN_FOLDER,
             ),
-            unit=STATUS_UNIT,
-            effect=Effect.RESTART,
         ),
-        File(
-            f"/etc/systemd/system/{UNIT}.d/holdfast.conf",
+        systemd_drop_in(
+            UNIT,
             render(
                 __package__, "mariadb.service.j2", status_unit=STATUS_UNIT, run=tool("run"), reload=tool("reload")
             ),
-            unit=UNIT,
-            effect=Effect.RESTART,
         ),
         Unit(UNIT, verify=VERIFY),
         Unit(STATUS_UNIT),

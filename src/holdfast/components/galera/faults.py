@@ -2,9 +2,9 @@
 
 from holdfast.components.galera.names import STATUS_UNIT, UNIT
 from holdfast.components.galera.spec import is_arbitrator
-from holdfast.components.injections import kill_unit, said
+from holdfast.components.injections import kill_unit, on_each_host, said
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
+from holdfast.model.fault import Evidence, Fault, Injection, Milestone
 from holdfast.model.quoting import shell
 
 MILESTONES = (
@@ -22,15 +22,8 @@ find /var/lib/mysql -mindepth 1 -delete
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
     known = {context.host.name for context in contexts if not is_arbitrator(context)}
-
-    def crash(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(kill_unit(host, UNIT) for host in targets.hosts if host in known)
-
-    def empty(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        told = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
-        shown = Evidence(told, said("has position -1", "the server found no data"), timeout_s=30.0)
-        return tuple(Injection(host, (shell(_EMPTY, UNIT),), (), (shown,)) for host in targets.hosts if host in known)
-
+    told = ("journalctl", "--quiet", "--output=cat", "--since=-60s", f"--unit={UNIT}")
+    shown = Evidence(told, said("has position -1", "the server found no data"), timeout_s=30.0)
     return (
         Fault(
             "galera-crash",
@@ -38,7 +31,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "leader",
             "another member takes the writes, and nothing acknowledged is lost",
             "MariaDB on {hosts} was killed by signal 9; systemd started it again",
-            crash,
+            on_each_host(known, lambda host: kill_unit(host, UNIT)),
             ("A1",),
         ),
         Fault(
@@ -47,7 +40,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "sync_standby",
             "it gets a copy from another member; customers notice nothing of that",
             "all data of MariaDB on {hosts} were deleted",
-            empty,
+            on_each_host(known, lambda host: Injection(host, (shell(_EMPTY, UNIT),), (), (shown,))),
             is_drill=True,
         ),
     )

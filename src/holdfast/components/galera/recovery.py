@@ -5,19 +5,20 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from holdfast.components.databases import restored_first
 from holdfast.components.galera.names import tool
 from holdfast.components.galera.spec import is_arbitrator
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.task import Pending, Task
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than it has itself.
 HOLD_TIMEOUT_S, FINISH_TIMEOUT_S = 900.0, 1200.0
 # How far a restore is, as the member tells that gets the data.
-PREPARED, HELD, RESTORED, DONE = "prepared", "restores", "restored", "done"
+HELD, RESTORED, DONE = "restores", "restored", "done"
 
 
 def search(_context: Context, wanted: str) -> Search:
@@ -48,7 +49,7 @@ def restore(
     contexts = tuple(each for each in contexts if not is_arbitrator(each))
     note = json.loads(moment.note)
     writer = next((each.host.name for each in contexts if readings[each.member].role == "writer"), "")
-    note = {"host": _next_writer(contexts, readings, writer)} | note
+    note = {"host": restored_first(contexts, readings, writer)} | note
     one = next((each for each in contexts if each.host.name == note["host"]), contexts[0])
     if note.get("given_up"):
         return (_undo(one, note),)
@@ -75,15 +76,6 @@ def _last_to_stop(readings: Mapping[str, Reading], note: Mapping[str, Any]) -> s
     }
     former: str = note.get("former", "")
     return max(stopped, key=lambda name: (stopped[name], name == former), default=former)
-
-
-def _next_writer(contexts: tuple[Context, ...], readings: Mapping[Member, Reading], writer: str) -> str:
-    """Return the host that gets the data: one that is well and takes no writes, if possible."""
-    ranked = sorted(
-        contexts,
-        key=lambda each: (each.host.name == writer, readings[each.member].state is not State.OK, each.host.name),
-    )
-    return ranked[0].host.name
 
 
 def _phase(reading: Reading, note: Mapping[str, Any]) -> str:

@@ -7,7 +7,18 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.folders import ROOT, mounted, own_part, owner, users
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, value
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Step,
+    Unit,
+    systemd_drop_in,
+    systemd_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
@@ -77,6 +88,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     keeps = context.host.name in context.layer.hosts
     facts = File(FACTS, _facts(context))
+    is_there = ("mountpoint", "--quiet", mounted(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
@@ -91,7 +103,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_server() if keeps else ()),
         *_mount(context),
         *(_steps(context) if keeps else ()),
-        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), _is_there(context), timeout_s=MADE_WITHIN_S),
+        Step("mount the shared folder", (PROGRAM, "mount", MOUNT), is_there, timeout_s=MADE_WITHIN_S),
         *_folders(context),
     )
 
@@ -124,7 +136,7 @@ def _server() -> Iterator[Part]:
     settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
     drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM, copy_port=BRICK_PORT)
-    yield File(f"{UNITS}/{SERVER}.d/holdfast.conf", drop_in, unit=SERVER, effect=Effect.RESTART)
+    yield systemd_drop_in(SERVER, drop_in)
     for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
     scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
@@ -132,7 +144,7 @@ def _server() -> Iterator[Part]:
     yield Unit(SERVER)
     timer = f"{UPKEEP}.timer"
     yield File(f"{UNITS}/{UPKEEP}.service", render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER))
-    yield File(f"{UNITS}/{timer}", render(__package__, "upkeep.timer.j2"), unit=timer, effect=Effect.RESTART)
+    yield systemd_unit(timer, render(__package__, "upkeep.timer.j2"))
     yield Unit(timer)
 
 
@@ -141,10 +153,10 @@ def _mount(context: Context) -> Iterator[Part]:
     volume, listener = context.layer.name, f"{RELAY}.socket"
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
-    yield File(f"{UNITS}/{listener}", text, unit=listener, effect=Effect.RESTART)
+    yield systemd_unit(listener, text)
     yield Unit(listener)
     text = render(__package__, "mount.service.j2", volume=volume, relay=listener, socket=SOCKET, path=mounted(volume))
-    yield File(f"{UNITS}/{MOUNT}", text, unit=MOUNT, effect=Effect.RESTART)
+    yield systemd_unit(MOUNT, text)
     yield Unit(MOUNT)
 
 
@@ -155,10 +167,6 @@ def _steps(context: Context) -> Iterator[Part]:
         yield Step("the volume of shared files", words, (*words, "--is-made"), timeout_s=MADE_WITHIN_S)
     words = (PROGRAM, "copy")
     yield Step("the copy of shared files", words, (*words, "--is-made"), timeout_s=MADE_WITHIN_S)
-
-
-def _is_there(context: Context) -> tuple[str, ...]:
-    return ("mountpoint", "--quiet", mounted(context.layer.name))
 
 
 def _folders(context: Context) -> Iterator[Part]:

@@ -7,7 +7,7 @@ from holdfast.components.haproxy import web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import HttpCheck, SqlTerms
 from holdfast.model.templates import render
@@ -151,13 +151,11 @@ def build(context: Context) -> tuple[Part, ...]:
         File(SESSIONS_PROGRAM, _sessions(), unit=UNIT, effect=Effect.RELOAD),
         *(_for_visitors() if edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
-        File(
-            f"/etc/systemd/system/{UNIT}.d/holdfast.conf",
+        systemd_drop_in(
+            UNIT,
             render(
                 __package__, "haproxy.service.j2", run=web.RUN, inside=web.INSIDE, leave=web.LEAVE if edge else ""
             ),
-            unit=UNIT,
-            effect=Effect.RESTART,
         ),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
         # An apply that was cut off may have left a server out of use; the next one puts it back first.

@@ -13,8 +13,7 @@ _NAMES = {"sql_leader": "leader", "sql_replicas": "replicas", "cache_primary": "
 def read_haproxy(output: Output, all_write: Collection[str] = ()) -> Reading:
     """Read the statistics: which servers of each farm are up. ``all_write``: farms in which every server leads."""
     if output.exit_code or not output.stdout.startswith("# pxname"):
-        said = output.stderr.strip().splitlines()
-        return Reading(State.DOWN, reason=f"does not answer: {said[0]}" if said else "does not answer")
+        return Reading(State.DOWN, reason=output.silence)
     farms = _farms(output.stdout)
     up = {farm: sorted(name for name, is_up in servers.items() if is_up) for farm, servers in farms.items()}
     used = {farm: servers[:1] if farm in all_write else servers for farm, servers in up.items()}

@@ -1,6 +1,6 @@
 """Disks, arrays, memory, temperatures, network cards and the clock of physical servers."""
 
-from holdfast.components.hardware.build import build, declare
+from holdfast.components.hardware.build import build
 from holdfast.components.hardware.probes import probes
 from holdfast.model.contract import Component, on_all_hosts
 
@@ -8,7 +8,6 @@ component = Component(
     name="hardware",
     purpose="early warning of failing disks, memory and network cards",
     place=on_all_hosts,  # A design does not know which ones are virtual.
-    declare=declare,
     build=build,
     probes=probes,
     # Moving work away from a failing disk takes an apply, so that disk must not stop one.

@@ -1,19 +1,13 @@
 """A timer on every host that examines its devices and writes a report."""
 
-from holdfast.model.component import Context, Declaration
-from holdfast.model.parts import Effect, File, Package, Part, Unit
+from holdfast.model.component import Context
+from holdfast.model.parts import File, Package, Part, Unit, systemd_unit
 from holdfast.model.programs import LIBRARY, package
-from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 
 NAME = "holdfast-hardware"
 SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
 REPORT = f"/var/lib/{NAME}/report.json"
-
-
-def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Nothing is offered and nothing needed."""
-    return Declaration()
 
 
 def build(_context: Context) -> tuple[Part, ...]:
@@ -24,6 +18,6 @@ def build(_context: Context) -> tuple[Part, ...]:
         Package("smartmontools", masked=True, physical_only=True),
         *package(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),
-        File(f"/etc/systemd/system/{TIMER}", render(__package__, "timer.j2"), unit=TIMER, effect=Effect.RESTART),
+        systemd_unit(TIMER, render(__package__, "timer.j2")),
         Unit(TIMER),
     )

@@ -5,16 +5,15 @@ import json
 from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import LASTING, Loss, Outage
-from holdfast.model.parts import Effect, File, Package, Part, Unit
-from holdfast.model.programs import package
+from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
+from holdfast.model.programs import LIBRARY, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EntryTerms
 
 UNIT = "keepalived.service"
 CONFIG = "/etc/keepalived/keepalived.conf"
-TOOLS = "/usr/local/lib/holdfast"
-INTERFACE, RELEASE, PROBE = f"{TOOLS}/vip-interface", f"{TOOLS}/vip-release", f"{TOOLS}/vip-probe"
+INTERFACE, RELEASE, PROBE = f"{LIBRARY}/vip-interface", f"{LIBRARY}/vip-release", f"{LIBRARY}/vip-probe"
 # What looks after the host for keepalived: a service of its own.
 PACKAGE = "vip_watch"
 WATCH_UNIT, WATCH_FACTS = "vip-watch.service", "/etc/holdfast/vip.json"
@@ -72,12 +71,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(
             CONFIG, render(__package__, "keepalived.conf.j2", **values), mode=0o640, unit=UNIT, effect=Effect.RELOAD
         ),
-        File(
-            f"/etc/systemd/system/{UNIT}.d/holdfast.conf",
-            render(__package__, "keepalived.service.j2", **values),
-            unit=UNIT,
-            effect=Effect.RESTART,
-        ),
+        systemd_drop_in(UNIT, render(__package__, "keepalived.service.j2", **values)),
         # The tool writes the file that the configuration includes, then has keepalived check both.
         Unit(UNIT, verify=(INTERFACE, "verify")),
         *_watch(context, values),
@@ -87,7 +81,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _watch(context: Context, values: dict[str, object]) -> tuple[Part, ...]:
     """Return the service that tells keepalived what it would otherwise start processes for."""
     facts = json.dumps(settings(context), indent=2, sort_keys=True) + "\n"
-    unit = render(__package__, "watch.service.j2", library=TOOLS, name=PACKAGE, settings=WATCH_FACTS, **values)
+    unit = render(__package__, "watch.service.j2", library=LIBRARY, name=PACKAGE, settings=WATCH_FACTS, **values)
     # It may be away for a moment at any time: the address stays where it is.
     return (
         Package("python3"),

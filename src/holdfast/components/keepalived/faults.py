@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from holdfast.components.injections import drop_packets, read_dropped
+from holdfast.components.injections import drop_packets, on_each_member, read_dropped
 from holdfast.components.keepalived.build import UNIT
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Milestone, Targets
+from holdfast.model.fault import Evidence, Fault, Injection, Milestone, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
@@ -42,7 +42,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "clients find the new holder as soon as their neighbour tables forget the old one",
             "the floating address moved, but neighbours still have the old holder's hardware address",
-            lambda targets, hypervisor: _silent(known, targets, hypervisor),
+            on_each_member(known, _silence),
             ("C12",),
         ),
     )
@@ -74,10 +74,6 @@ def _unheard(known: dict[str, Context], targets: Targets, host: str) -> tuple[st
     return tuple(
         context.host.address for name, context in known.items() if name != host and {name, host} & set(targets.hosts)
     )
-
-
-def _silent(known: dict[str, Context], targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    return tuple(_silence(known[host]) for host in targets.hosts if host in known)
 
 
 def _silence(context: Context) -> Injection:

@@ -2,7 +2,7 @@
 
 from holdfast.components.memcached.spec import MemcachedOptions
 from holdfast.model.component import Context, Declaration, Offer
-from holdfast.model.parts import Effect, File, Package, Part, Unit
+from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import CacheShardTerms
@@ -23,6 +23,6 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         Package("memcached", UNIT),
         File("/etc/memcached.conf", settings, unit=UNIT, effect=Effect.RESTART),
-        File(f"/etc/systemd/system/{UNIT}.d/holdfast.conf", drop_in, unit=UNIT, effect=Effect.RESTART),
+        systemd_drop_in(UNIT, drop_in),
         Unit(UNIT),
     )

@@ -1,10 +1,11 @@
 """What only this engine can suffer: it forgets everything at once, on all servers."""
 
+from holdfast.components.injections import on_each_host
 from holdfast.components.memcached.build import PORT
 from holdfast.components.memcached.probes import ASK
 from holdfast.components.memcached.readings import counters
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 
 # Arguments: address, port.
@@ -19,10 +20,6 @@ read -r -t 2 answer <&3
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the fault of this engine."""
     addresses = {context.host.name: context.host.address for context in contexts}
-
-    def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(_flush(host, addresses[host]) for host in targets.hosts if host in addresses)
-
     return (
         Fault(
             "memcached-flush",
@@ -30,7 +27,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "customers are served within the promised time, though everything is made anew",
             "the cache on {hosts} was emptied: every first request for a key is a miss",
-            injections,
+            on_each_host(addresses, lambda host: _flush(host, addresses[host])),
             ("H2",),
         ),
     )

@@ -15,6 +15,7 @@ from holdfast.model.parts import (
     Part,
     Secret,
     Unit,
+    systemd_drop_in,
     value,
 )
 from holdfast.model.spec import Host, Layer, Spec
@@ -72,6 +73,7 @@ def drain_host(_context: Context) -> Drain:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = options_of(context.layer)
+    reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
     return (
         Package("nginx"),
         # So that no client takes all connections.
@@ -84,19 +86,10 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
-        File(RELOAD, _reload(), mode=0o755),
-        File(
-            f"/etc/systemd/system/{UNIT}.d/holdfast.conf",
-            render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS),
-            unit=UNIT,
-            effect=Effect.RESTART,
-        ),
+        File(RELOAD, reload, mode=0o755),
+        systemd_drop_in(UNIT, render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS)),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
-
-
-def _reload() -> str:
-    return render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
 
 
 def _values(context: Context, options: NginxOptions) -> dict[str, object]:

@@ -1,11 +1,9 @@
 """What only this engine can suffer: dead workers, a wrong configuration, a full log disk, an expired certificate."""
 
-from collections.abc import Callable
-
-from holdfast.components.injections import expire_certificate, reload_unit, swap_file
+from holdfast.components.injections import expire_certificate, on_each_host, reload_unit, swap_file
 from holdfast.components.nginx.build import CERTIFICATE, CONFIG, HTTPS_PORT, KEY, UNIT
 from holdfast.model.component import Context
-from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
@@ -54,7 +52,7 @@ done < "/sys/fs/cgroup$group/cgroup.procs"
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of this engine."""
-    known = {context.host.name: context for context in contexts}
+    known = {context.host.name for context in contexts}
     return (
         Fault(
             "nginx-workers-hang",
@@ -62,7 +60,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the floating address moves to a host whose edge answers",
             "the edge of {hosts} takes connections and never answers: its workers are stopped",
-            _each(known, _hang),
+            on_each_host(known, _hang),
             ("A7",),
         ),
         Fault(
@@ -71,7 +69,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "the wrong configuration is refused and the old one goes on serving",
             "the configuration of nginx on {hosts} is wrong: a reload was refused, a restart would fail",
-            _each(known, _wrong),
+            on_each_host(known, _wrong),
             ("F1",),
         ),
         Fault(
@@ -80,7 +78,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_holder",
             "requests are answered as before; only the log has a gap",
             "the disk with the access log of {hosts} is full",
-            _each(known, _no_logs),
+            on_each_host(known, _no_logs),
             ("D2",),
         ),
         Fault(
@@ -89,16 +87,10 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "vip_standby",
             "clients are served by the holder of the floating address, whose certificate is good",
             "the certificate of the edge on {hosts} has expired",
-            _each(known, _expire),
+            on_each_host(known, _expire),
             ("E6",),
         ),
     )
-
-
-def _each(
-    known: dict[str, Context], injection: Callable[[str], Injection]
-) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
-    return lambda targets, _hypervisor: tuple(injection(host) for host in targets.hosts if host in known)
 
 
 def _hang(host: str) -> Injection:

@@ -1,11 +1,9 @@
 """What only backups can suffer: a storage that is away, a wrong password, a damaged file."""
 
-from collections.abc import Callable
-
-from holdfast.components.injections import said, swap_file
+from holdfast.components.injections import on_each_member, said, swap_file
 from holdfast.components.pgbackrest.build import OWN, REPOSITORY
 from holdfast.model.component import Context
-from holdfast.model.fault import Argv, Evidence, Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Argv, Evidence, Fault, Injection
 from holdfast.model.quoting import shell
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
@@ -51,9 +49,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     if not keepers:
         return ()
 
-    def each(make: Callable[[Context], Injection]) -> Callable[[Targets, Hypervisor | None], tuple[Injection, ...]]:
-        return lambda targets, _hypervisor: tuple(make(keepers[host]) for host in targets.hosts if host in keepers)
-
     return (
         Fault(
             "pgbackrest-away",
@@ -61,7 +56,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             _ORDERS,
             "the directory of the backups on {hosts} cannot be opened",
-            each(_away),
+            on_each_member(keepers, _away),
             ("G1",),
             hold_s=60.0,
         ),
@@ -71,7 +66,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             _ORDERS,
             "the password in the settings of the backups on {hosts} is not the one that they were made with",
-            each(_mislead),
+            on_each_member(keepers, _mislead),
             ("G4",),
         ),
         Fault(
@@ -80,7 +75,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "everyone",
             "reading the backups finds it, which happens by itself once a week",
             "a file of a backup on {hosts} is not as it was written: its disk may be failing",
-            each(_damage),
+            on_each_member(keepers, _damage),
             ("G2",),
         ),
     )

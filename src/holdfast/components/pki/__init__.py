@@ -1,6 +1,6 @@
 """The cluster's own certificates."""
 
-from holdfast.components.pki.build import build, declare
+from holdfast.components.pki.build import build
 from holdfast.components.pki.probes import probes
 from holdfast.model.contract import Component, on_all_hosts
 
@@ -8,7 +8,6 @@ component = Component(
     name="pki",
     purpose="renews the certificates inside the cluster",
     place=on_all_hosts,
-    declare=declare,
     build=build,
     probes=probes,
     system=True,

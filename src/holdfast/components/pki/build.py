@@ -1,22 +1,17 @@
 """What shows who a host is, what it may use, and what renews these certificates while nobody looks."""
 
-from holdfast.model.component import Context, Declaration
-from holdfast.model.parts import Certificate, Effect, File, Package, Part, Unit, value
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.component import Context
+from holdfast.model.parts import Certificate, File, Package, Part, Unit, systemd_unit, value
+from holdfast.model.programs import LIBRARY
+from holdfast.model.spec import Host
 from holdfast.model.templates import program, render
 
 AUTHORITY = "/etc/holdfast/ca.crt"
 # Of all certificates that the host renews.
 AUTHORITIES = "/etc/holdfast/authorities.crt"
 CERTIFICATES = "/var/lib/holdfast/certificates"
-LIBRARY = "/usr/local/lib/holdfast"
 PROBE, RENEW = f"{LIBRARY}/pki-probe", f"{LIBRARY}/pki-renew"
 SERVICE, TIMER = "holdfast-certificates.service", "holdfast-certificates.timer"
-
-
-def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Certificates are values, not a service: nothing is offered on a port."""
-    return Declaration()
 
 
 def build(context: Context) -> tuple[Part, ...]:
@@ -33,12 +28,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(PROBE, render(__package__, "probe.sh.j2", files=files, failure=f"{CERTIFICATES}/failure"), mode=0o755),
         File(RENEW, program(__package__, "renew"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
-        File(
-            f"/etc/systemd/system/{TIMER}",
-            render(__package__, "renew.timer.j2", service=SERVICE),
-            unit=TIMER,
-            effect=Effect.RESTART,
-        ),
+        systemd_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
         Unit(TIMER),
     )
 

@@ -22,7 +22,19 @@ from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
 from holdfast.components.postgres.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, value
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    Unit,
+    systemd_drop_in,
+    systemd_unit,
+    value,
+)
 from holdfast.model.programs import digest, launcher, package
 from holdfast.model.rotation import Phase, new
 from holdfast.model.site_state import IN_CHARGE
@@ -166,7 +178,7 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
     )
     return (
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
-        File(f"/etc/systemd/system/{timer}", schedule, unit=timer, effect=Effect.RESTART),
+        systemd_unit(timer, schedule),
         Unit(timer),
     )
 
@@ -221,12 +233,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
             sensitive=True,
         ),
         _patches(),
-        File(
-            f"/etc/systemd/system/{names.unit}.d/holdfast.conf",
-            _drop_in(context),
-            unit=names.unit,
-            effect=Effect.RESTART,
-        ),
+        systemd_drop_in(names.unit, _drop_in(context)),
     )
 
 

@@ -5,10 +5,11 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
+from holdfast.components.databases import restored_first
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
 from holdfast.model.member import Member
-from holdfast.model.probes import Output, Reading, State
+from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.task import Pending, Task, leaves
 
@@ -67,7 +68,7 @@ def restore(
     if "former" not in note or (unfinished and present["former"]):
         note |= present | {"host": ""}
     if note.get("host") not in hosts:
-        note["host"] = _next_leader(contexts, readings, note["former"])
+        note["host"] = restored_first(contexts, readings, note["former"])
     one = next(context for context in contexts if context.host.name == note["host"])
     if note.get("given_up"):
         return (_undo(one, note),)
@@ -79,15 +80,6 @@ def _present(contexts: Iterable[Context], readings: Mapping[Member, Reading]) ->
     """Return who leads and on which timeline; without a leader nobody has data that could be gone back to."""
     leaders = [context.host.name for context in contexts if readings[context.member].role == "leader"]
     return {"former": (*leaders, "")[0], "before": max(_timeline(each) for each in readings.values())}
-
-
-def _next_leader(contexts: Iterable[Context], readings: Mapping[Member, Reading], former: str) -> str:
-    """Return the host that is restored first: one whose replica is well, if possible."""
-    ranked = sorted(
-        contexts,
-        key=lambda each: (each.host.name == former, readings[each.member].state is not State.OK, each.host.name),
-    )
-    return ranked[0].host.name
 
 
 def _timeline(reading: Reading) -> int:

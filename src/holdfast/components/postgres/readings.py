@@ -20,7 +20,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
     if answers and "held" in answers[0]:
         return _held(answers[0])
     if not answers or "state" not in answers[0]:
-        return Reading(State.DOWN, reason=_silence(output))
+        return Reading(State.DOWN, reason=f"Patroni {output.silence}")
     own, cluster = (*answers, {})[:2]
     hindrance = {key: value for each in answers[2:] for key, value in each.items()}
     if filling := _filling(own, hindrance):
@@ -59,11 +59,6 @@ def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: st
     if _role(own) == "replica" and own.get("replication_state") != "streaming":
         return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' on that host says why"
     return ""
-
-
-def _silence(output: Output) -> str:
-    said = output.stderr.strip().splitlines()
-    return f"Patroni does not answer: {said[0]}" if said else "Patroni does not answer"
 
 
 def _role(own: Mapping[str, Any]) -> str:

@@ -10,7 +10,7 @@ from holdfast.components.prometheus.spec import files, options_of, servers
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import put_aside
 from holdfast.model.monitoring import MetricsTerms, page_url
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import HEAD, render
 from holdfast.model.terms import AlertsTerms, MetricsStoreTerms
@@ -84,9 +84,8 @@ def _secret(path: str, name: str) -> File:
 
 def _unit(name: str, arguments: str, before: str = "") -> Iterable[Part]:
     """Return what a unit of the package is told, and how it runs; ``before``: what comes before each start."""
-    drop_in = f"/etc/systemd/system/{name}.d/holdfast.conf"
     yield File(f"/etc/default/{name.removesuffix('.service')}", arguments, unit=name, effect=Effect.RESTART)
-    yield File(drop_in, render(__package__, "service.j2", before=before), unit=name, effect=Effect.RESTART)
+    yield systemd_drop_in(name, render(__package__, "service.j2", before=before))
 
 
 def _json(path: str, data: object, unit: str) -> File:

@@ -2,7 +2,7 @@
 
 from holdfast.components.prometheus.rules import SELDOM_S
 from holdfast.model.component import Context, Drain, Neighbour
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit
+from holdfast.model.parts import Directory, File, Package, Part, Unit, systemd_unit
 from holdfast.model.programs import LIBRARY, PROBES, probing
 from holdfast.model.templates import program, render
 
@@ -19,7 +19,7 @@ def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Pa
         *probing(neighbours),
         File(PROGRAM, program(__package__, "members"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", _unit("members.service")),
-        File(f"/etc/systemd/system/{TIMER}", _unit("members.timer"), unit=TIMER, effect=Effect.RESTART),
+        systemd_unit(TIMER, _unit("members.timer")),
         Unit(TIMER),
     )
 

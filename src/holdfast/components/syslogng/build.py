@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from holdfast.model.component import Binding, Context, Declaration, Need
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import LogFileTerms, LogStoreTerms
@@ -62,7 +62,7 @@ def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
     text += context.spec.rotation.comment
     yield File(config, text, owner=NAME, group=NAME, mode=0o600, sensitive=True, unit=unit, effect=Effect.RESTART)
     service = render(__package__, "sender.service.j2", name=NAME, to=to, config=config)
-    yield File(f"/etc/systemd/system/{unit}", service, unit=unit, effect=Effect.RESTART)
+    yield systemd_unit(unit, service)
     yield Unit(unit, verify=("syslog-ng", "--syntax-only", f"--cfgfile={config}"))
 
 

@@ -6,7 +6,7 @@ from holdfast.components.valkey.names import Names, names_of
 from holdfast.components.valkey.spec import min_replicas, options_of, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
-from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, value
+from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.site_state import STANDBY
 from holdfast.model.spec import Host, Layer, Spec
@@ -147,7 +147,7 @@ def _server(context: Context) -> tuple[Part, ...]:
         *_certificate(context, f"{folder}/tls", unit),
         _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
-        _drop_in(names, unit, "server.service.j2"),
+        systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
         Unit(unit),
     )
 
@@ -155,6 +155,7 @@ def _server(context: Context) -> tuple[Part, ...]:
 def _sentinel(context: Context) -> tuple[Part, ...]:
     names = names_of(context.layer)
     unit, folder, warned = names.sentinel, names.folder, names.script("warned")
+    peers = [peer.address for peer in context.peers]
     values = {"host": context.host, "warned": warned, **_named(context)}
     return (
         Package("valkey-sentinel"),
@@ -162,7 +163,7 @@ def _sentinel(context: Context) -> tuple[Part, ...]:
         File(warned, _warned(context), mode=0o755),
         _private(f"{folder}/sentinel.acl", "sentinel.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(names.sentinel_settings, "sentinel.conf.j2", unit, Effect.RELOAD, **values),
-        _drop_in(names, unit, "sentinel.service.j2", peers=[peer.address for peer in context.peers]),
+        systemd_drop_in(unit, render(__package__, "sentinel.service.j2", names=names, peers=peers)),
         Unit(unit),
     )
 
@@ -177,11 +178,6 @@ def _named(context: Context) -> dict[str, object]:
 def _private(path: str, template: str, unit: str, effect: Effect, **values: object) -> File:
     content = render(__package__, template, **values)
     return File(path, content, group=USER, mode=0o640, unit=unit, effect=effect, sensitive=True)
-
-
-def _drop_in(names: Names, unit: str, template: str, **values: object) -> File:
-    content = render(__package__, template, names=names, **values)
-    return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", content, unit=unit, effect=Effect.RESTART)
 
 
 def _certificate(context: Context, folder: str, unit: str) -> tuple[Part, ...]:

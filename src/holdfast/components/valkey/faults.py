@@ -1,6 +1,6 @@
 """What only this engine can suffer, and the steps of its failover in the sentinels' own words."""
 
-from holdfast.components.injections import hang_unit, keep_down
+from holdfast.components.injections import hang_unit, keep_down, on_each_host
 from holdfast.components.valkey.names import FIRST, names_of
 from holdfast.components.valkey.spec import sentinel_hosts
 from holdfast.model.component import Context
@@ -21,9 +21,6 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     def majority_down(_aim: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(keep_down(host, sentinel) for host in _majority(contexts))
 
-    def tilt(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(hang_unit(host, sentinel) for host in targets.hosts if host in known)
-
     return (
         Fault(
             "valkey-sentinels-down",
@@ -40,7 +37,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "cache_primary",
             "nothing changes for clients",
             "the sentinel on {hosts} stood still and is in TILT until 30 s after that",
-            tilt,
+            on_each_host(known, lambda host: hang_unit(host, sentinel)),
             hold_s=10.0,
         ),
     )

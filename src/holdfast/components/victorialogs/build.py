@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from holdfast.components.victorialogs.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import put_aside
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, User, value
+from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, Unit, User, systemd_unit, value
+from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import KeptFilesTerms, LogStoreTerms
 
 PORT = 9428
 NAME = "victorialogs"
-FOLDER, LIBRARY = f"/etc/{NAME}", "/usr/local/lib/holdfast"
+FOLDER = f"/etc/{NAME}"
 SERVER, UPKEEP = f"{LIBRARY}/victoria-logs", f"{LIBRARY}/{NAME}-upkeep"
 UNIT, TIMER, UPKEEP_UNIT = f"{NAME}.service", f"{NAME}-upkeep.timer", f"{NAME}-upkeep.service"
 # One file for each hour.
@@ -56,7 +57,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _own(f"{FOLDER}/password", value(PASSWORD)),
         _own(f"{FOLDER}/curl", render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))),
         Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", built), timeout_s=BUILD_S, ahead=True),
-        File(f"/etc/systemd/system/{UNIT}", _unit(context), unit=UNIT, effect=Effect.RESTART),
+        systemd_unit(UNIT, _unit(context)),
         Unit(UNIT),
         *_upkeep(context),
     )
@@ -99,7 +100,7 @@ def _upkeep(context: Context) -> Iterable[Part]:
     service = render(__package__, "upkeep.service.j2", program=UPKEEP, name=NAME, folder=FOLDER)
     yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", service)
     timer = render(__package__, "upkeep.timer.j2")
-    yield File(f"/etc/systemd/system/{TIMER}", timer, unit=TIMER, effect=Effect.RESTART)
+    yield systemd_unit(TIMER, timer)
     yield Unit(TIMER)
 
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 
-from holdfast.model.component import Binding, Context, Declaration, Need, Peer
+from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.spec import Durability, Host, Layer, Spec
@@ -168,10 +168,6 @@ def _endpoints(context: Context) -> tuple[list[str], list[str]]:
     """Return the own host's dcs member and the others, these in an order that spreads the load."""
     bindings = context.bound(DcsTerms)
     near = [f"https://127.0.0.1:{binding.offer.port}" for binding in bindings if binding.host == context.host]
-    far = [_url(binding) for binding in bindings if binding.host != context.host]
+    far = [f"https://{each.host.address}:{each.offer.port}" for each in bindings if each.host != context.host]
     turn = context.peers.index(context.host) % max(len(far), 1)
     return near, [*far[turn:], *far[:turn]]
-
-
-def _url(binding: Binding[DcsTerms]) -> str:
-    return f"https://{binding.host.address}:{binding.offer.port}"

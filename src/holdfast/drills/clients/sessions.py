@@ -21,11 +21,9 @@ class Connection(Protocol):
 
     def hang_up(self) -> None:
         """Break it at once."""
-        ...
 
     async def close(self) -> None:
         """End it."""
-        ...
 
 
 L = TypeVar("L", bound=Connection)

@@ -1,14 +1,13 @@
 """The sample shop as its customers know it: what they ask, and what an answer means."""
 
 import asyncio
-import json
 import time
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
 
 from holdfast.drills.clients.base import LoadError
 from holdfast.drills.history import Outcome
+from holdfast.model.probes import object_in
 from holdfast.wire.base import NotSentError, UnansweredError
 from holdfast.wire.http import Answer, Door
 
@@ -67,7 +66,7 @@ def judge_read(path: str, answer: Answer) -> Attempt:
     host = answer.headers.get("x-served-by", "")
     if answer.status != 200:
         return Attempt(Outcome.FAIL, host, reason=f"HTTP {answer.status}")
-    shown = bool(_json(answer).get("products")) if path.startswith("/api/") else bool(answer.body)
+    shown = bool(object_in(answer.body).get("products")) if path.startswith("/api/") else bool(answer.body)
     return Attempt(Outcome.OK if shown else Outcome.FAIL, host, reason="" if shown else "an empty answer")
 
 
@@ -91,19 +90,11 @@ def judge_page(path: str, answer: Answer) -> Attempt:
 def judge_order(answer: Answer) -> Attempt:
     """Judge the answer to an order. Only 4xx says for certain that nothing was ordered."""
     host = answer.headers.get("x-served-by", "")
-    number = _json(answer).get("id")
+    number = object_in(answer.body).get("id")
     if answer.status in (200, 201) and isinstance(number, int) and number > 0:
         return Attempt(Outcome.OK, host, number)
     refused = 400 <= answer.status < 500
     return Attempt(Outcome.FAIL if refused else Outcome.INDETERMINATE, host, reason=f"HTTP {answer.status}")
-
-
-def _json(answer: Answer) -> dict[str, Any]:
-    try:
-        found = json.loads(answer.body)
-    except ValueError:
-        return {}
-    return found if isinstance(found, dict) else {}
 
 
 async def all_orders(door: Door, timeout_s: float = 60.0, pause_s: float = 0.5, begin: int = 0) -> Orders:
@@ -132,7 +123,7 @@ async def orders_page(door: Door, after: int, limit: int = PAGE) -> tuple[list[t
     """Return key and number of the orders after a number, at most ``limit``; or None and why there is no answer."""
     try:
         answer = await door.ask("GET", f"{ORDERS}?after={after}&limit={limit}", timeout_s=10.0)
-        orders = _json(answer)["orders"]
+        orders = object_in(answer.body)["orders"]
         return [(str(each["idempotency_key"]), int(each["id"])) for each in orders], ""
     except (NotSentError, UnansweredError) as error:
         return None, str(error)

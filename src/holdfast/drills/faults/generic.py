@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterable
 
-from holdfast.components.injections import hang_unit, keep_down, kill_unit, restart_unit
+from holdfast.components.injections import hang_unit, keep_down, kill_unit, on_each_host, restart_unit
 from holdfast.design.design import Design
 from holdfast.drills.faults.machines import machine_faults
 from holdfast.drills.faults.partitions import partial_faults
 from holdfast.drills.faults.targets import meant_for, offering
-from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
+from holdfast.model.fault import Fault, Injection
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Unit
 
@@ -105,10 +105,6 @@ _ACTIONS: dict[str, tuple[Callable[[str, str], Injection], str, str]] = {
 
 def _unit_fault(short: str, action: str, unit: str, hosts: frozenset[str], word: str) -> Fault:
     injection, title, diagnosis = _ACTIONS[action]
-
-    def injections(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-        return tuple(injection(host, unit) for host in targets.hosts if host in hosts)
-
     promise = _CACHE_SERVES if word == "cache_primary" else _SERVES
     name, done, seen = f"{short}-{action}", title.format(unit=unit), diagnosis.format(unit=unit)
-    return Fault(name, done, word, promise, seen, injections)
+    return Fault(name, done, word, promise, seen, on_each_host(hosts, lambda host: injection(host, unit)))

@@ -2,16 +2,16 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError
+from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
 
-Connect = Callable[[str], Awaitable[Wire]]
 RETRY_S = 0.5
 
 

@@ -1,7 +1,7 @@
 """What ``status`` found during a drill, and when: the alarms an operator would have seen. Pure."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holdfast.design.cluster_status import UNREACHABLE, Status
@@ -62,9 +62,3 @@ def alarm_moments(history: Sequence[StatusSample]) -> tuple[Moment, ...]:
 
 def _moment(begun_s: float, alarm: Alarm, until_s: float | None) -> Moment:
     return Moment(begun_s, "alarm", alarm.text, alarm.host, until_s)
-
-
-def unreachable(members: Iterable[Member], reason: str) -> Mapping[Member, Reading]:
-    """Return the readings of members whose host does not answer."""
-    silent = Reading(State.DOWN, reason=f"host unreachable: {reason}", facts=UNREACHABLE)
-    return dict.fromkeys(members, silent)

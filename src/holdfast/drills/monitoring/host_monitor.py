@@ -1,18 +1,15 @@
 """One machine under watch: a stream of events, opened again when it breaks."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
 
 from holdfast.drills.monitoring.clocks import Clock, Tick, clock_of, tick
 from holdfast.runner import agent
-from holdfast.runner.agent import AskError
+from holdfast.runner.agent import AskError, Data
+from holdfast.runner.fleet import Connect
 from holdfast.wire.base import Wire, WireError
-
-Data = dict[str, Any]
-Connect = Callable[[str], Awaitable[Wire]]
 
 # The clock is asked often at the beginning and at the end, in between often enough to be heard (onhost.watch).
 CLOCK_ASKS = 8
@@ -32,7 +29,6 @@ class Log:
     """What one stream told: answers with the machine's own times, and readings of its clocks."""
 
     place: str
-    begun_s: float
     mac: str = ""
     ticks: list[Tick] = field(default_factory=list)
     seen: list[Data] = field(default_factory=list)
@@ -112,11 +108,10 @@ class HostMonitor:
 
     async def _open(self) -> Wire | None:
         try:
-            wire = await self._connect(self.place)
+            return await self._connect(self.place)
         except WireError as error:
             self.trouble = str(error)
             return None
-        return wire
 
     async def _follow(self, wire: Wire) -> Wire | None:
         """Listen to a stream until it ends; return a new connection when the old one was found dead."""
@@ -149,7 +144,7 @@ class HostMonitor:
         return None
 
     async def _listen(self, wire: Wire) -> None:
-        log = Log(self.place, self._clock())
+        log = Log(self.place)
         self._sent, self._lines = {}, asyncio.Queue()
         self._greeted.clear()
         asking = asyncio.create_task(self._ask_clock())

@@ -5,13 +5,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import inf
-from types import TracebackType
-from typing import Any, Self
+from typing import Self
 
-from holdfast.design.cluster_status import Status, judge
+from holdfast.design.cluster_status import Status, judge, unreachable
 from holdfast.design.design import Design
 from holdfast.drills.monitoring import journals
-from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of, unreachable
+from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of
 from holdfast.drills.monitoring.host_monitor import SILENT_S, Connect, HostMonitor, Log
 from holdfast.drills.monitoring.invariants import Role, Sample, role_moments, violations
 from holdfast.drills.monitoring.journals import JournalEntry
@@ -21,10 +20,10 @@ from holdfast.model.component import Context
 from holdfast.model.fault import HYPERVISOR, Milestone
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State, Watch
+from holdfast.runner.agent import Data
 from holdfast.runner.fleet import probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
-Data = dict[str, Any]
 PERIOD_S = 0.25
 # All probes of a machine cost about 0.2 s of CPU, taken after everything else.
 STATUS_PERIOD_S = 3.0
@@ -105,9 +104,7 @@ class Monitor:
         self._tasks.append(asyncio.create_task(self._rounds()))
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """Close every stream."""
         for task in self._tasks:
             task.cancel()

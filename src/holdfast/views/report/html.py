@@ -3,11 +3,11 @@
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
 
-from holdfast.drills.record import DrillRecord, Proof, Verdict
+from holdfast.drills.record import DrillRecord, Proof, Verdict, worst
 from holdfast.views.report import latency, timeline
 from holdfast.views.report.document import banner, document, rendered, sign
 from holdfast.views.report.markdown import closing, drill_details, drill_summary, events, overview, table, title
-from holdfast.views.report.outcomes import at, duration, headline, number, worst
+from holdfast.views.report.outcomes import at, duration, headline, number
 from holdfast.views.svg_elements import xml
 
 # What all plots of a page may draw together: a page of a megabyte still opens on a phone.

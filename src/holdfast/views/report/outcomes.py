@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from holdfast.drills.history import without_application
 from holdfast.drills.record import (
+    WORST_FIRST,
     DrillRecord,
     InjectedFault,
     Moment,
@@ -20,7 +21,6 @@ from holdfast.drills.record import (
 from holdfast.drills.statistics import rounded_up, seconds
 from holdfast.views.text import counted, listed, unique
 
-_WORST_FIRST = (Verdict.BROKEN, Verdict.UNKNOWN, Verdict.KEPT)
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
 _AMOUNT = re.compile(r"(\d[\d,]*(?:\.\d+)?)\s*(ms|min|h)?\b")
 PHASES = ("detect", "elect", "promote", "route")
@@ -75,12 +75,6 @@ def number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
-def worst(verdicts: Iterable[Verdict]) -> Verdict:
-    """Return the worst of verdicts: broken, then unknown, then kept; unknown when there are none."""
-    found = set(verdicts)
-    return next((each for each in _WORST_FIRST if each in found), Verdict.UNKNOWN)
-
-
 def tally(proof: Proof) -> Mapping[Verdict, int]:
     """Return how many drills ended with each verdict."""
     counts = Counter(each.verdict for each in proof.drills)
@@ -96,7 +90,7 @@ def headline(proof: Proof) -> str:
         return (
             "Every promise was kept in the only drill" if every == 1 else f"Every promise was kept in {every} drills"
         )
-    parts = [f"{counts[each]} {each.value}" for each in _WORST_FIRST if counts[each]]
+    parts = [f"{counts[each]} {each.value}" for each in WORST_FIRST if counts[each]]
     return f"{', '.join(parts)}, of {counted(every, 'drill')}"
 
 
@@ -181,7 +175,7 @@ def worst_promises(drills: Iterable[DrillRecord]) -> tuple[Worst, ...]:
 
 
 def _worst(own: Sequence[tuple[Promise, str]]) -> Worst:
-    promise, drill = max(own, key=lambda each: (-_WORST_FIRST.index(each[0].verdict), amount(each[0].measured)))
+    promise, drill = max(own, key=lambda each: (-WORST_FIRST.index(each[0].verdict), amount(each[0].measured)))
     return Worst(promise, drill, len(own))
 
 

@@ -115,18 +115,12 @@ def story(result: DemoResult) -> tuple[str, ...]:
     """Return the result in plain words, one sentence a line."""
     return (
         f"{result.host}, the machine that led the database, lost its power; {result.leader or 'nobody'} leads now.",
-        *_reads(result),
+        f"Reading: the longest gap between two successful reads was {seconds(result.gap_s(Kind.READ))}; "
+        f"{_failed(result, Kind.READ)} ({_latency(result.reads)}).",
         *_writes(result),
         *_orders(result),
         _recovery(result),
         verdict(result),
-    )
-
-
-def _reads(result: DemoResult) -> tuple[str, ...]:
-    return (
-        f"Reading: the longest gap between two successful reads was {seconds(result.gap_s(Kind.READ))}; "
-        f"{_failed(result, Kind.READ)} ({_latency(result.reads)}).",
     )
 
 

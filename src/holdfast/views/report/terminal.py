@@ -6,7 +6,16 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.drills.check.cache import RULE as CACHE_LOST
-from holdfast.drills.record import CheckResult, DrillRecord, InjectedFault, PathNumbers, Promise, Proof, Verdict
+from holdfast.drills.record import (
+    CheckResult,
+    DrillRecord,
+    InjectedFault,
+    PathNumbers,
+    Promise,
+    Proof,
+    Verdict,
+    worst,
+)
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.report.outcomes import (
     claim,
@@ -21,7 +30,6 @@ from holdfast.views.report.outcomes import (
     phases,
     where_lost,
     whom,
-    worst,
 )
 from holdfast.views.svg_elements import short
 from holdfast.views.symbols import Look

@@ -101,7 +101,7 @@ def gaps(drill: DrillRecord, each: PathNumbers) -> tuple[Gap, ...]:
     """Return the gaps of a path that can be seen: its longest, and others that its points show."""
     longest = Gap(each.gap_from_s, each.gap_from_s + each.longest_gap_s)
     done = sorted(
-        point.at_s + point.took_s for point in drill.points if point.path == each.name and _ok(point.outcome)
+        point.at_s + point.took_s for point in drill.points if point.path == each.name and point.outcome == "ok"
     )
     found = [Gap(before, after) for before, after in pairwise(done)]
     # Points may have been thinned: only what is far longer than the usual step is a gap.
@@ -109,10 +109,6 @@ def gaps(drill: DrillRecord, each: PathNumbers) -> tuple[Gap, ...]:
     others = (gap for gap in found if gap.length_s >= least_s and not _touch(gap, longest))
     shown = [longest] if longest.length_s >= min(_SPECK_S, drill.length_s / 150) else []
     return tuple(sorted((*shown, *others), key=lambda gap: gap.from_s))
-
-
-def _ok(outcome: str) -> bool:
-    return outcome == "ok"
 
 
 def _touch(one: Gap, other: Gap) -> bool:
