@@ -43,12 +43,14 @@ def _files(host: str, facts: Facts, wanted: Mapping[str, File]) -> Iterator[Audi
         else:
             continue
         evidence = f"{found.owner} {mode:04o} instead of {part.owner} {part.mode:04o}"
-        yield _finding(SECRETS, path, severity, f"{path} {what}", evidence, "holdfast apply corrects them", host)
+        yield AuditFinding(
+            SECRETS, path, severity, f"{path} {what}", evidence, "holdfast apply corrects them", (host,)
+        )
     for path in set(facts.open_keys) - wanted.keys():
         what = f"the private key {path} can be read by every user and service of the server"
         remedy = f"chmod 600 {path}; if anyone may have read it, replace the key"
-        yield _finding(
-            SECRETS, path, Severity.HIGH, what, "everybody may read the file and enter its folder", remedy, host
+        yield AuditFinding(
+            SECRETS, path, Severity.HIGH, what, "everybody may read the file and enter its folder", remedy, (host,)
         )
 
 
@@ -57,17 +59,17 @@ def _accounts(host: str, accounts: Iterable[Account]) -> Iterator[AuditFinding]:
         user = each.user
         if not each.uid and user != "root":
             remedy = f"userdel {user}, unless you know why it is there"
-            yield _finding(
-                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, host
+            yield AuditFinding(
+                ACCOUNTS, user, Severity.HIGH, f"{user} is a second root account", "its UID is 0", remedy, (host,)
             )
         if each.no_password:
             what, remedy = f"{user} has an empty password", f"passwd --lock {user}"
-            yield _finding(ACCOUNTS, f"password of {user}", Severity.HIGH, what, "/etc/shadow", remedy, host)
+            yield AuditFinding(ACCOUNTS, f"password of {user}", Severity.HIGH, what, "/etc/shadow", remedy, (host,))
         for key in each.keys:
             if key.kind == "ssh-dss" or 0 < key.bits < RSA_BITS:
                 what = f"{user} has an authorized key that is too weak"
                 remedy = "make a new one (ssh-keygen -t ed25519), and remove this one from authorized_keys"
-                yield _finding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, what, _key(key), remedy, host)
+                yield AuditFinding(ACCOUNTS, key.fingerprint, Severity.MEDIUM, what, _key(key), remedy, (host,))
 
 
 def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
@@ -81,7 +83,9 @@ def unlisted_keys(host: str, facts: Facts, ssh: Ssh) -> Iterator[AuditFinding]:
         )
         for key in each.keys:
             if key.fingerprint not in listed:
-                yield _finding(ACCOUNTS, f"{key.fingerprint} of {each.user}", severity, what, _key(key), remedy, host)
+                yield AuditFinding(
+                    ACCOUNTS, f"{key.fingerprint} of {each.user}", severity, what, _key(key), remedy, (host,)
+                )
 
 
 def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
@@ -92,13 +96,9 @@ def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
     if ways:
         severity = Severity.HIGH if empty else Severity.MEDIUM
         what = "SSH accepts passwords, which attackers can guess"
-        yield _finding(SSH, "passwords", severity, what, f"sshd -T says {' and '.join(ways)} yes", PASSWORDS, host)
-
-
-def _finding(
-    check: str, subject: str, severity: Severity, what: str, evidence: str, remedy: str, host: str
-) -> AuditFinding:
-    return AuditFinding(check, subject, severity, what, evidence, remedy, (host,))
+        yield AuditFinding(
+            SSH, "passwords", severity, what, f"sshd -T says {' and '.join(ways)} yes", PASSWORDS, (host,)
+        )
 
 
 def _key(key: Key) -> str:

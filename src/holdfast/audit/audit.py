@@ -33,6 +33,7 @@ async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now
     heard = {host: {each.port for each in own.listening if each.protocol == "tcp"} for host, own in facts.items()}
     tried, lame = await ports.try_ports(design, fleet, heard)
     answered = await handshakes
+    of_ports = ports.judge(design, {host: each.listening for host, each in facts.items()}, tried)
     said: list[Check | Unknown] = [*_checks(facts, lists, now), *ports.checks(tried, lame), *tls.checks(answered)]
     unknown = [each for each in said if isinstance(each, Unknown)]
     absent = {host.name: "left out on purpose" for host in design.spec.hosts if host.name not in facts}
@@ -43,9 +44,7 @@ async def audit(design: Design, fleet: Fleet, lists: Lists, authority: Path, now
         digest=design.digest,
         at=now.isoformat(timespec="seconds"),
         checks=tuple(each for each in said if isinstance(each, Check)),
-        findings=ranked(
-            [*_findings(design, facts, lists), *_of_ports(design, facts, tried), *tls.judge(answered, now)]
-        ),
+        findings=ranked([*_findings(design, facts, lists), *of_ports, *tls.judge(answered, now)]),
         unknown=gathered(unknown),
         logins=access.logins(facts),
     )
@@ -71,7 +70,3 @@ def _findings(design: Design, facts: Mapping[str, Facts], lists: Lists) -> Itera
         yield from packages.judge(host, each, lists)
         yield from access.judge(host, each, access.secret_files(design, host))
         yield from access.unlisted_keys(host, each, design.spec.ssh)
-
-
-def _of_ports(design: Design, facts: Mapping[str, Facts], tried: ports.Tried) -> Iterable[AuditFinding]:
-    return ports.judge(design, {host: each.listening for host, each in facts.items()}, tried)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, connect, keep_open, open_design
 from holdfast.cli.terminal import say
-from holdfast.model.console import WebConsole
+from holdfast.model.monitoring import WebConsole
 from holdfast.runner.authority import now
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect

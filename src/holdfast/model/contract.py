@@ -8,12 +8,12 @@ from holdfast.model.activity import ActivityProbe
 from holdfast.model.alert import AlertCommands
 from holdfast.model.backup import Copy, Inventory, StateCopy
 from holdfast.model.component import Context, Declaration, Drain, Neighbour
-from holdfast.model.console import WebConsole
 from holdfast.model.diagnosis import Symptom
 from holdfast.model.fault import Fault, Milestone
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.logs import LogSearch
 from holdfast.model.member import Member
+from holdfast.model.monitoring import WebConsole
 from holdfast.model.note import Note
 from holdfast.model.outage import Loss, Outage, while_one_is_left
 from holdfast.model.parts import Part

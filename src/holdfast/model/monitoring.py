@@ -91,3 +91,11 @@ def page_url(spec: Spec, options: MonitoringOptions) -> str:
     """Return where people find the page, "" when it is not public."""
     address = spec.entry.vip or spec.hosts[0].address
     return f"https://{address}:{PAGE_PORT}/" if options.page.public else ""
+
+
+@dataclass(frozen=True, slots=True)
+class WebConsole:
+    """Where a host serves the page to those who come over SSH, and the name of each user's password."""
+
+    port: int
+    passwords: Mapping[str, str]

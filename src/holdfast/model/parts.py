@@ -227,6 +227,11 @@ def systemd_unit(name: str, text: str) -> File:
     return File(f"/etc/systemd/system/{name}", text, unit=name, effect=Effect.RESTART)
 
 
+def running_unit(name: str, text: str) -> tuple[File, Unit]:
+    """Return a unit of ours that runs, with its `systemd_unit`."""
+    return systemd_unit(name, text), Unit(name)
+
+
 def systemd_drop_in(unit: str, text: str) -> File:
     """Return our settings for the unit of a package, which is restarted when they change."""
     return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", text, unit=unit, effect=Effect.RESTART)

@@ -185,20 +185,17 @@ def _peers(design: Design, layout: PictureLayout) -> Iterable[str]:
 def _ties(design: Design, layout: PictureLayout, readings: Mapping[Member, Reading]) -> Iterable[str]:
     found = drawable(layout, links(design))
     where = ports(layout, found)
+    silent = {member for member, reading in readings.items() if reading.state in _SILENT}
     pairs: dict[tuple[Member, Member], list[Link]] = {}
     for link in found:
         pairs.setdefault((link.client, link.server), []).append(link)
     for (client, server), own in pairs.items():
         classes = ["tie", _hue(layout, server.component)]
         classes += ["here"] if client.host == server.host else []
-        classes += ["off"] if any(_silent(readings.get(each)) for each in (client, server)) else []
+        classes += ["off"] if silent & {client, server} else []
         yield path(curve(where, own[0]), " ".join(classes), "; ".join(link.sentence for link in own))
     for x, y, component in dict.fromkeys((*where.reach(link), link.server.component) for link in found):
         yield tag("circle", cx=x, cy=y, r=2.6, class_=f"port {_hue(layout, component)}")
-
-
-def _silent(reading: Reading | None) -> bool:
-    return reading is not None and reading.state in _SILENT
 
 
 def _hue(layout: PictureLayout, component: str) -> str:

@@ -4,7 +4,7 @@ import json
 
 from holdfast.model.announce import HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
-from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, literal, systemd_unit, value
+from holdfast.model.parts import Effect, File, Package, Part, Secret, literal, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
@@ -40,9 +40,9 @@ def build(context: Context) -> tuple[Part, ...]:
         _tried(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
         _service(ANNOUNCE, "announce"),
         _service(DRY_RUN, "dry-run"),
-        *_trigger(f"{ANNOUNCE}.path", render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE))),
-        *_trigger(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every="30s")),
-        *_trigger(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
+        *running_unit(f"{ANNOUNCE}.path", render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE))),
+        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every="30s")),
+        *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
 
 
@@ -72,7 +72,3 @@ def _tried(path: str, content: str, sensitive: bool = False) -> File:
 def _service(name: str, verb: str) -> File:
     text = render(__package__, "announce.service.j2", program=PROGRAM, verb=verb, settings=SETTINGS)
     return File(f"/etc/systemd/system/{name}.service", text)
-
-
-def _trigger(unit: str, text: str) -> tuple[Part, ...]:
-    return systemd_unit(unit, text), Unit(unit)

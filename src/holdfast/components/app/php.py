@@ -32,7 +32,7 @@ MODULES = (
 
 def php_command(layer: Layer) -> str:
     """Return what runs a PHP site."""
-    return _program(layer)
+    return f"/usr/local/lib/holdfast/{called(layer)}-php"
 
 
 def php_parts(context: Context) -> Iterator[Part]:
@@ -65,7 +65,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     )
     yield _setting(layer, "php/holdfast.ini", ini)
     program = render(__package__, "php.sh.j2", **words)
-    yield File(_program(layer), program, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    yield File(php_command(layer), program, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
 
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
@@ -87,10 +87,6 @@ def _setting(layer: Layer, name: str, text: str) -> File:
 
 def _folder(layer: Layer) -> str:
     return f"/etc/{called(layer)}"
-
-
-def _program(layer: Layer) -> str:
-    return f"/usr/local/lib/holdfast/{called(layer)}-php"
 
 
 def _sessions(context: Context) -> tuple[str, str]:

@@ -4,8 +4,7 @@ import json
 from collections.abc import Iterable
 
 from holdfast.model.component import Context, Declaration, Need, Offer
-from holdfast.model.console import WebConsole
-from holdfast.model.monitoring import PAGE_PORT, MetricsTerms, MonitoringOptions, Page
+from holdfast.model.monitoring import PAGE_PORT, MetricsTerms, MonitoringOptions, Page, WebConsole
 from holdfast.model.parts import (
     PICTURE,
     Certificate,
@@ -15,9 +14,8 @@ from holdfast.model.parts import (
     Package,
     Part,
     Secret,
-    Unit,
     User,
-    systemd_unit,
+    running_unit,
     value,
 )
 from holdfast.model.programs import LIBRARY, package
@@ -139,5 +137,4 @@ def _units(page: Page) -> Iterable[Part]:
     yield File(f"/etc/systemd/system/{SERVICE}", service)
     ports = (PAGE_PORT,) if page.public else ()
     socket = render(__package__, "dashboard.socket.j2", ports=ports, local_port=LOCAL_PORT)
-    yield systemd_unit(SOCKET, socket)
-    yield Unit(SOCKET)
+    yield from running_unit(SOCKET, socket)

@@ -24,7 +24,7 @@ from holdfast.model.backup import Backups, Copy, Inventory, full_backup, time_of
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
 from holdfast.model.component import Context
-from holdfast.model.parts import File, Part, Step, Unit, systemd_unit
+from holdfast.model.parts import File, Part, Step, running_unit
 from holdfast.model.probes import Output
 from holdfast.model.site_state import STANDBY
 from holdfast.model.storage import backup_options
@@ -49,8 +49,7 @@ def archive_units(context: Context) -> Iterable[Part]:
     when = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
     for timer in (ARCHIVE_TIMER, PROOF_TIMER):
         text = render(__package__, "archive.timer.j2", when=when if timer == PROOF_TIMER else "")
-        yield systemd_unit(timer, text)
-        yield Unit(timer)
+        yield from running_unit(timer, text)
 
 
 def seed_parts(context: Context) -> Iterable[Part]:
@@ -58,8 +57,7 @@ def seed_parts(context: Context) -> Iterable[Part]:
     program = tool("seed", *((STANDBY,) if context.spec.sites else ()))
     yield File(f"{UNITS}/{SEED_UNIT}", render(__package__, "seed.service.j2", program=program))
     text = render(__package__, "seed.path.j2", wanted=SEED_WANTED)
-    yield systemd_unit(SEED_PATH, text)
-    yield Unit(SEED_PATH)
+    yield from running_unit(SEED_PATH, text)
     # Due from the first question on: a plan must not go stale because the data have arrived meanwhile.
     is_told = ("test", "!", "-e", SEEDED, "-a", "!", "-e", SEED_WANTED)
     yield Step("tell what the backups had", ("sh", "-c", '[ ! -e "$0" ] || { cat "$0"; rm "$0"; }', SEEDED), is_told)

@@ -50,6 +50,7 @@ from holdfast.model.parts import (
     Unit,
     User,
     literal,
+    running_unit,
     systemd_drop_in,
     systemd_unit,
     value,
@@ -130,8 +131,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
         *certificates(context.host.name, ARBITRATOR_UNIT, Effect.RESTART),
         *tools,
         File(f"{CONFIGURATION}/garbd.cnf", settings, unit=ARBITRATOR_UNIT, effect=Effect.RESTART),
-        systemd_unit(ARBITRATOR_UNIT, service),
-        Unit(ARBITRATOR_UNIT),
+        *running_unit(ARBITRATOR_UNIT, service),
     )
 
 

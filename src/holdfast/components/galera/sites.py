@@ -4,7 +4,7 @@ import json
 
 from holdfast.components.galera.names import CONFIGURATION, DOMAIN, REPLICATOR, SITE_UNIT, USER, secret, tool
 from holdfast.model.component import Context
-from holdfast.model.parts import Effect, File, Part, Unit, systemd_unit, value
+from holdfast.model.parts import Effect, File, Part, running_unit, value
 from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
@@ -49,6 +49,5 @@ def site_parts(context: Context, version: str) -> tuple[Part, ...]:
     text = json.dumps(settings, indent=2) + "\n"
     return (
         File(SETTINGS, text, USER, USER, 0o600, SITE_UNIT, Effect.RESTART, sensitive=True),
-        systemd_unit(SITE_UNIT, service),
-        Unit(SITE_UNIT),
+        *running_unit(SITE_UNIT, service),
     )

@@ -2,9 +2,8 @@
 
 from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place
 from holdfast.components.gluster.faults import faults
-from holdfast.components.gluster.notes import notes
 from holdfast.components.gluster.probes import irreplaceable, probes
-from holdfast.components.gluster.spec import FolderOptions, check, outage, weaknesses
+from holdfast.components.gluster.spec import FolderOptions, check, notes, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(

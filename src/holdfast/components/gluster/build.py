@@ -15,8 +15,8 @@ from holdfast.model.parts import (
     Part,
     Step,
     Unit,
+    running_unit,
     systemd_drop_in,
-    systemd_unit,
     value,
 )
 from holdfast.model.programs import LIBRARY, launcher, package
@@ -144,8 +144,7 @@ def _server() -> Iterator[Part]:
     yield Unit(SERVER)
     timer = f"{UPKEEP}.timer"
     yield File(f"{UNITS}/{UPKEEP}.service", render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER))
-    yield systemd_unit(timer, render(__package__, "upkeep.timer.j2"))
-    yield Unit(timer)
+    yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
 
 
 def _mount(context: Context) -> Iterator[Part]:
@@ -153,11 +152,9 @@ def _mount(context: Context) -> Iterator[Part]:
     volume, listener = context.layer.name, f"{RELAY}.socket"
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
-    yield systemd_unit(listener, text)
-    yield Unit(listener)
+    yield from running_unit(listener, text)
     text = render(__package__, "mount.service.j2", volume=volume, relay=listener, socket=SOCKET, path=mounted(volume))
-    yield systemd_unit(MOUNT, text)
-    yield Unit(MOUNT)
+    yield from running_unit(MOUNT, text)
 
 
 def _steps(context: Context) -> Iterator[Part]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from holdfast.model.component import Context
 from holdfast.model.folders import owner, users
+from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, Spec
 
@@ -73,3 +74,14 @@ def outage(context: Context, loss: Loss) -> Outage:
     if 2 * len(left) <= len(context.layer.hosts):
         return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
     return Outage(SILENCE_S, "uploads wait", impact=Impact.UPLOADS) if len(left) < len(context.layer.hosts) else NONE
+
+
+def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
+    """Yield for the design document why there are three copies, and what their backup depends on."""
+    yield Note(
+        Topic.ARCHITECTURE,
+        f"GlusterFS keeps the folder {layer.name} on {COPIES} servers and needs {MAJORITY} of them. Unlike one file "
+        "server, it survives a failure; unlike object storage, it needs no change to the application.",
+    )
+    if spec.of_kind("backup"):
+        yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

@@ -1,7 +1,7 @@
 """A timer on every host that examines its devices and writes a report."""
 
 from holdfast.model.component import Context
-from holdfast.model.parts import File, Package, Part, Unit, systemd_unit
+from holdfast.model.parts import File, Package, Part, running_unit
 from holdfast.model.programs import LIBRARY, package
 from holdfast.model.templates import render
 
@@ -18,6 +18,5 @@ def build(_context: Context) -> tuple[Part, ...]:
         Package("smartmontools", masked=True, physical_only=True),
         *package(__package__, "hardware"),
         File(f"/etc/systemd/system/{SERVICE}", service),
-        systemd_unit(TIMER, render(__package__, "timer.j2")),
-        Unit(TIMER),
+        *running_unit(TIMER, render(__package__, "timer.j2")),
     )

@@ -2,9 +2,8 @@
 
 from holdfast.components.memcached.build import build, declare
 from holdfast.components.memcached.faults import faults
-from holdfast.components.memcached.notes import notes
 from holdfast.components.memcached.probes import probes
-from holdfast.components.memcached.spec import MemcachedOptions, weaknesses
+from holdfast.components.memcached.spec import MemcachedOptions, notes, weaknesses
 from holdfast.model.contract import Component, Drills, Rules
 
 # Not vital: an application makes what it does not find there, so a dead server costs customers time, not service.

@@ -6,7 +6,16 @@ from dataclasses import asdict
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
-from holdfast.model.parts import Directory, File, Link, Package, Part, Unit, literal, systemd_unit, value
+from holdfast.model.parts import (
+    Directory,
+    File,
+    Link,
+    Package,
+    Part,
+    literal,
+    running_unit,
+    value,
+)
 from holdfast.model.programs import PROBES, launcher, package, probing, shared
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
@@ -64,8 +73,7 @@ def _units(context: Context) -> Iterator[Part]:
     yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
     for name in ("patch-peers.socket", "patch-look.timer", *(("patch.timer",) if every else ())):
         unit = f"holdfast-{name}"
-        yield systemd_unit(unit, render(__package__, f"{name}.j2", **words))
-        yield Unit(unit)
+        yield from running_unit(unit, render(__package__, f"{name}.j2", **words))
 
 
 def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:

@@ -8,7 +8,17 @@ from holdfast.components.pgbackrest.storage import settings
 from holdfast.model.backup import KEY_IS_KEPT, STATE
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, literal, systemd_unit, value
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    literal,
+    running_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, KEPT
@@ -217,21 +227,18 @@ def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], u
     timer = render(
         __package__, "proof.timer.j2", when=restore_test_calendar(options.schedule, every, context.host.name)
     )
-    yield systemd_unit(PROOF_TIMER, timer)
-    yield Unit(PROOF_TIMER)
+    yield from running_unit(PROOF_TIMER, timer)
 
 
 def _units(context: Context, user: str) -> Iterable[Part]:
     own = served(context.spec, context.layer, context.host.name)
     server = render(__package__, "server.service.j2", user=user, config=OWN if own else DATABASES)
-    yield systemd_unit(SERVER, server)
-    yield Unit(SERVER)
+    yield from running_unit(SERVER, server)
     if here(context):
         refill = render(__package__, "refill.service.j2", user=user, program=PROGRAM)
         path = render(__package__, "refill.path.j2", missed=MISSED)
         yield File(f"/etc/systemd/system/{REFILL}", refill)
-        yield systemd_unit(REFILL_PATH, path)
-        yield Unit(REFILL_PATH)
+        yield from running_unit(REFILL_PATH, path)
     if own:
         schedule = backup_options(context.layer).schedule
         upkeep = render(
@@ -246,8 +253,7 @@ def _units(context: Context, user: str) -> Iterable[Part]:
         timer = render(__package__, "upkeep.timer.j2")
         yield Directory(STATE, group=user, mode=0o750)
         yield File(f"/etc/systemd/system/{UPKEEP}", upkeep)
-        yield systemd_unit(TIMER, timer)
-        yield Unit(TIMER)
+        yield from running_unit(TIMER, timer)
 
 
 def data(context: Context) -> tuple[str, ...]:

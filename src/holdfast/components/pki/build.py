@@ -1,7 +1,7 @@
 """What shows who a host is, what it may use, and what renews these certificates while nobody looks."""
 
 from holdfast.model.component import Context
-from holdfast.model.parts import Certificate, File, Package, Part, Unit, systemd_unit, value
+from holdfast.model.parts import Certificate, File, Package, Part, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host
 from holdfast.model.templates import program, render
@@ -28,8 +28,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(PROBE, render(__package__, "probe.sh.j2", files=files, failure=f"{CERTIFICATES}/failure"), mode=0o755),
         File(RENEW, program(__package__, "renew"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", render(__package__, "renew.service.j2", program=RENEW)),
-        systemd_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
-        Unit(TIMER),
+        *running_unit(TIMER, render(__package__, "renew.timer.j2", service=SERVICE)),
     )
 
 

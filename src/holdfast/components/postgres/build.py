@@ -31,8 +31,8 @@ from holdfast.model.parts import (
     Secret,
     Step,
     Unit,
+    running_unit,
     systemd_drop_in,
-    systemd_unit,
     value,
 )
 from holdfast.model.programs import digest, launcher, package
@@ -178,8 +178,7 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
     )
     return (
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
-        systemd_unit(timer, schedule),
-        Unit(timer),
+        *running_unit(timer, schedule),
     )
 
 

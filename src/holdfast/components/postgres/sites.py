@@ -5,7 +5,7 @@ from typing import Any
 
 from holdfast.components.postgres.names import own_names
 from holdfast.model.component import Context
-from holdfast.model.parts import Effect, File, Part, Unit, systemd_unit
+from holdfast.model.parts import Effect, File, Part, running_unit
 from holdfast.model.programs import digest
 from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Host
@@ -57,6 +57,5 @@ def site_parts(context: Context, programs: tuple[Part, ...], archive: ArchiveTer
         # In force from the next start on: a site that is added restarts no database.
         File(f"/etc/systemd/system/{names.unit}.d/site.conf", before_start),
         File(f"{names.folder}/site.json", json.dumps(settings, indent=2) + "\n", unit=unit, effect=Effect.RESTART),
-        systemd_unit(unit, service),
-        Unit(unit),
+        *running_unit(unit, service),
     )

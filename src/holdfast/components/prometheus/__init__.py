@@ -3,9 +3,17 @@
 from holdfast.components.prometheus.alert_commands import alert_commands
 from holdfast.components.prometheus.build import build, data, declare
 from holdfast.components.prometheus.members import drain_host, look_after
-from holdfast.components.prometheus.notes import notes
 from holdfast.components.prometheus.probes import probes
-from holdfast.components.prometheus.spec import MetricsOptions, check, examine, files, place, servers, weaknesses
+from holdfast.components.prometheus.spec import (
+    MetricsOptions,
+    check,
+    examine,
+    files,
+    notes,
+    place,
+    servers,
+    weaknesses,
+)
 from holdfast.components.prometheus.symptoms import SYMPTOMS
 from holdfast.model.contract import Component, Diagnostics, Membership, Monitoring, Rules
 

@@ -2,7 +2,7 @@
 
 from holdfast.components.prometheus.rules import SELDOM_S
 from holdfast.model.component import Context, Drain, Neighbour
-from holdfast.model.parts import Directory, File, Package, Part, Unit, systemd_unit
+from holdfast.model.parts import Directory, File, Package, Part, running_unit
 from holdfast.model.programs import LIBRARY, PROBES, probing
 from holdfast.model.templates import program, render
 
@@ -19,8 +19,7 @@ def look_after(_context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Pa
         *probing(neighbours),
         File(PROGRAM, program(__package__, "members"), mode=0o755),
         File(f"/etc/systemd/system/{SERVICE}", _unit("members.service")),
-        systemd_unit(TIMER, _unit("members.timer")),
-        Unit(TIMER),
+        *running_unit(TIMER, _unit("members.timer")),
     )
 
 

@@ -8,6 +8,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 from holdfast.model.fields import matching
 from holdfast.model.monitoring import MonitoringOptions
+from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import Days, Server, Word
 
@@ -125,3 +126,14 @@ def weaknesses(_spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         what = "when all servers that send alerts are dead, nobody is told"
         return (Finding(what, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info"),)
     return ()
+
+
+def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
+    """Yield for the design document where metrics are kept, and how alerts go out."""
+    options = options_of(layer)
+    where = " and ".join(servers(spec, layer))
+    yield Note(Topic.MONITORING, f"Metrics of all servers are kept on {where} for up to {options.keep[:-1]} days.")
+    if ways := [way for way in Receiver.model_fields if any(getattr(each, way) for each in options.alerts)]:
+        yield Note(Topic.MONITORING, f"Alerts go out by {' and '.join(ways)}.")
+    if options.heartbeat:
+        yield Note(Topic.MONITORING, "An outside service gets a heartbeat every minute and reports when it stops.")

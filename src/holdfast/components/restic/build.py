@@ -9,7 +9,18 @@ from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, systemd_unit, value
+from holdfast.model.parts import (
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    Unit,
+    running_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
@@ -163,8 +174,7 @@ def _server(context: Context) -> Iterable[Part]:
 def _units(timer: str, *services: str) -> Iterable[Part]:
     for unit in services:
         yield File(f"{UNITS}/{unit}", render(__package__, f"{unit}.j2", program=PROGRAM, check=CHECK))
-    yield systemd_unit(timer, render(__package__, f"{timer}.j2"))
-    yield Unit(timer)
+    yield from running_unit(timer, render(__package__, f"{timer}.j2"))
 
 
 def data(context: Context) -> tuple[str, ...]:

@@ -4,7 +4,7 @@ import json
 from dataclasses import asdict
 
 from holdfast.model.component import Context, Declaration, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, User, systemd_unit, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, User, running_unit, value
 from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.site_state import GATE, IN_CHARGE, Term
 from holdfast.model.spec import Host, Layer, Spec
@@ -42,8 +42,7 @@ def build(context: Context) -> tuple[Part, ...]:
         launcher("site-tool", f"{PACKAGE} "),
         File(GATE, render(__package__, "gate.sh.j2", in_charge=IN_CHARGE), mode=0o755),
         File(COMMAND[1], _settings(context), unit=UNIT, effect=Effect.RESTART),
-        systemd_unit(UNIT, unit),
-        Unit(UNIT),
+        *running_unit(UNIT, unit),
     )
 
 

@@ -2,9 +2,8 @@
 
 from holdfast.components.valkey.build import build, data, declare, place, switchover
 from holdfast.components.valkey.faults import MILESTONES, faults
-from holdfast.components.valkey.notes import notes
 from holdfast.components.valkey.probes import irreplaceable, probes, violations, watches
-from holdfast.components.valkey.spec import ValkeyOptions, check, outage, weaknesses
+from holdfast.components.valkey.spec import ValkeyOptions, check, notes, outage, weaknesses
 from holdfast.model.contract import Component, Drills, Leading, Membership, Rules
 
 component = Component(

@@ -1,6 +1,7 @@
 """Options of the cache layer, where its sentinels run, and what its shape would cost."""
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, PlainValidator
@@ -8,6 +9,7 @@ from pydantic import AfterValidator, Field, PlainValidator
 from holdfast.components.valkey.names import names_of
 from holdfast.model.component import Context
 from holdfast.model.fields import WordError, size, size_form
+from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
 
@@ -167,3 +169,11 @@ def _two_data_hosts(data: tuple[str, ...]) -> tuple[Finding, ...]:
         return ()
     what = "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
     return (Finding(what, ", ".join(data), "add a third cache host", severity="info"),)
+
+
+def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:
+    """Yield for the design document what it is good for."""
+    yield Note(
+        Topic.ARCHITECTURE,
+        "Valkey is the cache. A failure can lose its newest entries, so what matters belongs in the database.",
+    )

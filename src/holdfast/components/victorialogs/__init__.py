@@ -1,10 +1,9 @@
 """VictoriaLogs: the log lines of all hosts, on two servers that each have everything."""
 
 from holdfast.components.victorialogs.build import ARCHIVE, DAYS, build, declare
-from holdfast.components.victorialogs.notes import notes
 from holdfast.components.victorialogs.probes import probes
 from holdfast.components.victorialogs.search import log_search
-from holdfast.components.victorialogs.spec import LogsOptions, servers, weaknesses
+from holdfast.components.victorialogs.spec import LogsOptions, notes, servers, weaknesses
 from holdfast.model.contract import Component, Membership, Monitoring, Rules
 
 component = Component(

@@ -6,7 +6,17 @@ from collections.abc import Iterable
 from holdfast.components.victorialogs.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import put_aside
-from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, Unit, User, systemd_unit, value
+from holdfast.model.parts import (
+    Directory,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    User,
+    running_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
@@ -57,8 +67,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _own(f"{FOLDER}/password", value(PASSWORD)),
         _own(f"{FOLDER}/curl", render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))),
         Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", built), timeout_s=BUILD_S, ahead=True),
-        systemd_unit(UNIT, _unit(context)),
-        Unit(UNIT),
+        *running_unit(UNIT, _unit(context)),
         *_upkeep(context),
     )
 
@@ -87,7 +96,8 @@ def _unit(context: Context) -> str:
 def _upkeep(context: Context) -> Iterable[Part]:
     """Return what gets lines from the other server that this one missed, and writes files for the backups."""
     options, stores = options_of(context.layer), context.bound(LogStoreTerms)
-    archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": _bytes(options.room)}
+    room_bytes = options.room_gb * 10**9
+    archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": room_bytes}
     settings = {
         "own": f"{context.host.name}:{PORT}",
         "others": [f"{each.host.name}:{PORT}" for each in stores if each.host != context.host],
@@ -100,10 +110,4 @@ def _upkeep(context: Context) -> Iterable[Part]:
     service = render(__package__, "upkeep.service.j2", program=UPKEEP, name=NAME, folder=FOLDER)
     yield File(f"/etc/systemd/system/{UPKEEP_UNIT}", service)
     timer = render(__package__, "upkeep.timer.j2")
-    yield systemd_unit(TIMER, timer)
-    yield Unit(TIMER)
-
-
-def _bytes(room: str) -> int:
-    """Return an amount of room in bytes."""
-    return int(room[:-2]) * {"gb": 10**9, "tb": 10**12}[room[-2:]]
+    yield from running_unit(TIMER, timer)

@@ -1,10 +1,12 @@
 """Options of the layer: how long lines are kept, and how much room they may take."""
 
+from collections.abc import Iterator
 from typing import Annotated
 
 from pydantic import Field, PlainValidator
 
 from holdfast.model.fields import size, size_form
+from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, Options, Spec
 from holdfast.model.storage import Days
 
@@ -71,3 +73,18 @@ def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         return ()
     what = f"all log lines are lost with host {layer.hosts[0]}"
     return (Finding(what, f"layers.{layer.name}.hosts", "name two hosts", severity="info"),)
+
+
+def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
+    """Yield for the design document how long lines are kept, and on what condition."""
+    options = options_of(layer)
+    archive = f" A compressed archive of {options.archive[:-1]} days goes into the backups."
+    yield Note(
+        Topic.MONITORING,
+        f"Logs are kept on {' and '.join(servers(spec, layer))} for {options.keep[:-1]} days, or until they fill "
+        f"{options.room_gb:,} GB; then the oldest day is deleted. That is room for about "
+        f"{round(options.lines_a_day, -3):,} lines a day, and each request writes at least one."
+        f"{archive if spec.of_kind('backup') else ''}",
+    )
+    if spec.sites:
+        yield Note(Topic.MONITORING, "Each site keeps only its own logs: the standby site has no copy of these.")

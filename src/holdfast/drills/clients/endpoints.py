@@ -158,7 +158,7 @@ class Tunnels:
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect
-        self._wires: dict[str, asyncio.Task[Wire]] = {}
+        self._wires: dict[str, asyncio.Future[Wire]] = {}
 
     async def port(self, host: str, port: int, address: str = "127.0.0.1") -> int:
         """Return a port of this computer that leads to a port as the host reaches it. Raises WireError."""
@@ -173,12 +173,9 @@ class Tunnels:
     async def _wire(self, host: str) -> Wire:
         opening = self._wires.get(host)
         if opening is None or (opening.done() and not _good(opening)):
-            opening = self._wires[host] = asyncio.ensure_future(self._open(host))
+            opening = self._wires[host] = asyncio.ensure_future(self._connect(host))
         # Several clients may wait for it: one that gives up must not take it away from the others.
         return await asyncio.shield(opening)
-
-    async def _open(self, host: str) -> Wire:
-        return await self._connect(host)
 
     async def _forget(self, host: str, wire: Wire) -> None:
         opening = self._wires.get(host)
@@ -197,11 +194,11 @@ class Tunnels:
         await asyncio.gather(*(_closed(opening) for opening in wires), return_exceptions=True)
 
 
-def _good(opening: asyncio.Task[Wire]) -> bool:
+def _good(opening: asyncio.Future[Wire]) -> bool:
     return opening.done() and not opening.cancelled() and not opening.exception()
 
 
-async def _closed(opening: asyncio.Task[Wire]) -> None:
+async def _closed(opening: asyncio.Future[Wire]) -> None:
     if _good(opening):
         with contextlib.suppress(TimeoutError, WireError):
             # The other side may be dead: nobody waits for its farewell.
