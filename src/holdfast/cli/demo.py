@@ -9,14 +9,7 @@ from pathlib import Path
 import typer
 
 from holdfast.cli.changes import apply_plan
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    TimeoutOption,
-    authority_file,
-    cluster_of,
-    open_design,
-)
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
 from holdfast.cli.drill_environment import environment_of
 from holdfast.cli.drill_suite import play, scenario_named
 from holdfast.cli.lab import new_lab

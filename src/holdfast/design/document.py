@@ -6,16 +6,7 @@ from collections.abc import Callable
 from ipaddress import IPv4Network
 from typing import Annotated, Any
 
-from pydantic import (
-    AfterValidator,
-    BaseModel,
-    ConfigDict,
-    Discriminator,
-    Field,
-    PlainValidator,
-    Tag,
-    WithJsonSchema,
-)
+from pydantic import AfterValidator, BaseModel, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
 
 from holdfast.model.fields import Address, WordError, matching, shown
 from holdfast.model.spec import Durability, SitePromises

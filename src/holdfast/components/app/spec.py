@@ -4,16 +4,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from holdfast.model.fields import (
-    Command,
-    PackageName,
-    ShellCommand,
-    SiteFolder,
-    Text,
-    UrlPath,
-    Variable,
-    matching,
-)
+from holdfast.model.fields import Command, PackageName, ShellCommand, SiteFolder, Text, UrlPath, Variable, matching
 from holdfast.model.folders import shared
 from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
 

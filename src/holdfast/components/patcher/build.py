@@ -6,16 +6,7 @@ from dataclasses import asdict
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
-from holdfast.model.parts import (
-    Directory,
-    File,
-    Link,
-    Package,
-    Part,
-    literal,
-    running_unit,
-    value,
-)
+from holdfast.model.parts import Directory, File, Link, Package, Part, literal, running_unit, value
 from holdfast.model.programs import PROBES, launcher, package, probing, shared
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render

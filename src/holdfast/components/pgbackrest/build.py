@@ -8,17 +8,7 @@ from holdfast.components.pgbackrest.storage import settings
 from holdfast.model.backup import KEY_IS_KEPT, STATE
 from holdfast.model.backup_schedule import restore_test_calendar
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import (
-    Directory,
-    Effect,
-    File,
-    Package,
-    Part,
-    Secret,
-    literal,
-    running_unit,
-    value,
-)
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, literal, running_unit, value
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, KEPT

@@ -9,18 +9,7 @@ from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import (
-    Directory,
-    Effect,
-    File,
-    Package,
-    Part,
-    Secret,
-    Step,
-    Unit,
-    running_unit,
-    value,
-)
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, Unit, running_unit, value
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec

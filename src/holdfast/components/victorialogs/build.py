@@ -6,17 +6,7 @@ from collections.abc import Iterable
 from holdfast.components.victorialogs.spec import options_of
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import put_aside
-from holdfast.model.parts import (
-    Directory,
-    File,
-    Package,
-    Part,
-    Secret,
-    Step,
-    User,
-    running_unit,
-    value,
-)
+from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render

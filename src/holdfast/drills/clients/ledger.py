@@ -7,14 +7,7 @@ from typing import LiteralString
 from holdfast.drills.check.values import PRIMARY, REPLICA, LedgerHistory, SetRead
 from holdfast.drills.clients.base import Clock, LoadPace
 from holdfast.drills.clients.sessions import Result, SessionPool
-from holdfast.drills.clients.sql import (
-    READ_TIMEOUT_S,
-    SqlConnector,
-    SqlLoad,
-    execute,
-    from_every_member,
-    read_only,
-)
+from holdfast.drills.clients.sql import READ_TIMEOUT_S, SqlConnector, SqlLoad, execute, from_every_member, read_only
 from holdfast.drills.history import Kind
 from holdfast.wire.sql import SqlSession
 

@@ -11,13 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, LiteralString, TypeVar
 
-from holdfast.drills.clients.base import (
-    REQUEST_ERRORS,
-    Clock,
-    DoubtError,
-    LoadError,
-    LoadPace,
-)
+from holdfast.drills.clients.base import REQUEST_ERRORS, Clock, DoubtError, LoadError, LoadPace
 from holdfast.drills.clients.endpoints import Server, SqlEndpoints
 from holdfast.drills.clients.sessions import PAUSE_S, Connector, Result, SessionLoad, from_any_host
 from holdfast.drills.history import Outcome
