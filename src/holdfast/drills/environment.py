@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.design.design import Design
-from holdfast.drills.faults.injector import Connect
 from holdfast.drills.maintenance import Maintenance
 from holdfast.drills.scenario import Scenario
 from holdfast.model.fault import Fault, Hypervisor
+from holdfast.runner.fleet import Connect
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from holdfast.design.cluster_status import Status, judge, unreachable
 from holdfast.design.design import Design
 from holdfast.drills.monitoring import journals
 from holdfast.drills.monitoring.alarms import StatusSample, alarm_moments, sample_of
-from holdfast.drills.monitoring.host_monitor import SILENT_S, Connect, HostMonitor, Log
+from holdfast.drills.monitoring.host_monitor import SILENT_S, HostMonitor, Log
 from holdfast.drills.monitoring.invariants import Role, Sample, role_moments, violations
 from holdfast.drills.monitoring.journals import JournalEntry
 from holdfast.drills.monitoring.samples import Answers, error_of, samples_of
@@ -21,7 +21,7 @@ from holdfast.model.fault import HYPERVISOR, Milestone
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State, Watch
 from holdfast.runner.agent import Data
-from holdfast.runner.fleet import probes_to_run, readings_of
+from holdfast.runner.fleet import Connect, probes_to_run, readings_of
 from holdfast.wire.base import WireError
 
 PERIOD_S = 0.25
