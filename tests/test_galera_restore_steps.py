@@ -1,18 +1,20 @@
 """The steps of MariaDB's restore on one member: its journal, its data, and what is left when a step fails."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, store
+from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
 from holdfast.components.galera.service.decision import RESTORES, RUNS
 from holdfast.components.galera.service.restore_journal import ended_here, last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
-from test_galera_programs import member_a
+from test_galera_programs import member_a, server
 
 JOB = Restore("latest", "7.0", left="one", goal=RecoveryTarget("one"), host="a", former="b")
 
@@ -138,6 +140,32 @@ def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) 
     serving = MemberState(RUNS, "writer", cluster="two", restore=last)
     monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": serving})
     return recovery_target.choices(member_a(Path("/")), wanted)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "{}", "[]", '{"since": 7, "phase": "restores"}', '{"since": "7", "phase": "x"}']
+)
+def test_a_damaged_journal_never_passes_for_none(host: Host, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    files.replace(former := restore.FORMER / "only copy", "")
+    restore_journal.RESTORE.write_text(text)
+    member = status.Member(host.facts, server())
+    acts: tuple[Callable[[], object], ...] = (
+        lambda: run.wait_for_restore(host.facts),
+        lambda: restore.get_data(host.facts, JOB.goal, ()),
+        lambda: choices(monkeypatch, member.state().restore, "latest"),
+        *(partial(step, host.facts, JOB) for step in (restore.hold, restore.finish, restore.undo)),
+    )
+    for act in acts:
+        with pytest.raises(Failed, match=r"RESTORE\.json is damaged"):
+            act()
+    assert (host.calls, host.has(), former.exists()) == ([], ["old"], True)
+    assert restore_journal.RESTORE.read_text() == text
+
+
+def test_a_damaged_record_of_ended_histories_revives_none(host: Host) -> None:
+    restore_journal.ENDED.write_text('{"ended": ["on')
+    with pytest.raises(Failed, match=r"ENDED\.json is damaged"):
+        host.ended()
 
 
 def test_an_unfinished_restore_is_resumed_or_rolled_back_but_not_overtaken(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,6 +26,7 @@ HEAD_BYTES = 1 << 16
 LOADING = "holdfast_loading"
 # Objects of the programs here: nobody wants these back.
 OWN = ("holdfast.", LOADING)
+CLIENT = ("mariadb", "--no-defaults", "--binary-mode", "--skip-print-query-on-error")
 # One transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
 
@@ -85,18 +86,11 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget, domain
     wanted = list(up_to(new, target))
     if wanted:
         part = (f"--start-position={wanted[0].begin}", f"--stop-position={wanted[-1].end}")
-        client = (
-            "mariadb",
-            "--no-defaults",
-            "--binary-mode",
-            "--skip-print-query-on-error",
-            f"--socket={folder / 'socket'}",
-        )
+        client = (*CLIENT, f"--socket={folder / 'socket'}")
         done = commands.pipe(("mariadb-binlog", "--no-defaults", *part, file), client, REPLAY_TIMEOUT_S)
         if not done.ok:
             raise Failed(f"{file.name} cannot be replayed after transaction {number}: {done.failure}")
-    last = {"number": wanted[-1].number, "at": wanted[-1].at} if wanted else {"number": number, "at": 0}
-    return last | {"reached": len(wanted) < len(new)}
+    return {"number": wanted[-1].number if wanted else number, "reached": len(wanted) < len(new)}
 
 
 def up_to(found: list[Transaction], target: RecoveryTarget) -> Iterator[Transaction]:
@@ -115,12 +109,9 @@ def main(facts: Facts, act: str, *words: str) -> None:
     elif act == "drop":
         print(json.dumps(last_drop(facts.domain)))
     else:
-        file, folder, number, target = words
-        print(
-            json.dumps(
-                replay(Path(file), Path(folder), int(number), records.parse(RecoveryTarget, target), facts.domain)
-            )
-        )
+        file, folder, number, text = words
+        target = records.parse(RecoveryTarget, text)
+        print(json.dumps(replay(Path(file), Path(folder), int(number), target, facts.domain)))
 
 
 if __name__ == "__main__":

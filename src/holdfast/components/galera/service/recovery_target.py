@@ -14,16 +14,18 @@ from holdfast.host.errors import Failed
 from .catalog import history_at
 from .facts import Facts, facts_for_root
 from .peers import states
-from .state import DONE, PREPARED, SEED, RecoveryTarget, Restore, sparse
+from .state import DAMAGED, DONE, PREPARED, SEED, RecoveryTarget, Restore, sparse
 from .store import ask, read_catalog
 
 
 def choices(facts: Facts, wanted: str) -> list[Restore]:
     """Return the restores that can run now, given those that were begun. Raises Failed."""
-    found = states(facts, facts.members).values()
-    begun = [each.restore for each in found if each.restore]
-    last = max(begun, key=lambda each: float(each.since), default=Restore())
-    history = next((each.cluster for each in found if each.role), "")
+    found = states(facts, facts.members)
+    begun = {name: each.restore for name, each in found.items() if each.restore}
+    if damaged := [f"on {name}, {each.what}" for name, each in begun.items() if each.phase == DAMAGED]:
+        raise Failed("; ".join(damaged))
+    last = max(begun.values(), key=lambda each: float(each.since), default=Restore())
+    history = next((each.cluster for each in found.values() if each.role), "")
     if last.phase not in ("", DONE):
         if wanted == "undo":
             return [replace(last, given_up=True)]

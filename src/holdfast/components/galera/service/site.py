@@ -192,7 +192,7 @@ def reconcile(member: Member) -> Report:
     writes = view.in_charge and may_write(member.site, view.term, beat, lineage)
     set_writable(session, writes)
     own = beat.site == member.site
-    follows = bool(lineage.source) and not own and (writer != member.facts.own or link_of(session).runs)
+    follows = bool(lineage.source and not own and (writer != member.facts.own or link_of(session).runs))
     history = f"{cluster}/{lineage.opened}" if own else None
     details = {"history": history, "origin": beat.origin, "opened": lineage.opened, "token": lineage.token}
     until = 0.0 if lineage.copying else beat.at

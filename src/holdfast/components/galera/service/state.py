@@ -12,6 +12,8 @@ from .decision import NO_CLUSTER, Answer, LastView
 
 # The phases of a restore, in their order. `decision.RESTORES` comes after the first.
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
+# What a member tells in place of a phase when it cannot read its journal.
+DAMAGED = "damaged"
 # What a restore is called that gives a cluster its first data (`seed.py`).
 SEED = "seed"
 

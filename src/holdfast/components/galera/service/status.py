@@ -29,7 +29,7 @@ from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
 from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
-from .state import MemberState, Restore, sparse
+from .state import DAMAGED, MemberState, Restore, sparse
 
 REQUEST_TIMEOUT_S = 5.0
 PID_FILE = Path("/run/mysqld/mysqld.pid")
@@ -183,10 +183,15 @@ class Member:
 
     def state(self) -> MemberState:
         """Return all that others may want to know."""
-        restore, archived = last_restore(), records.read_or(Restore, ARCHIVED, Restore())
-        return replace(self._own_state(), restore=restore if restore.phase else None, handed_over=archived.since)
+        try:
+            restore, ended = last_restore(), ended_here(self.facts)
+        except Failed as error:
+            # It answers all the same: a silent member passes for one that may be given up.
+            restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
+        archived = records.read_or(Restore, ARCHIVED, Restore()).since
+        return replace(self._own_state(ended), restore=restore if restore.phase else None, handed_over=archived)
 
-    def _own_state(self) -> MemberState:
+    def _own_state(self, ended: frozenset[str]) -> MemberState:
         starting, server = self._starting(), self._server
         if starting.phase in (READY, RESTORES) or server is None or time.monotonic() - self._seen_s > FRESH_S:
             return starting
@@ -196,7 +201,7 @@ class Member:
             why="" if server.primary else "runs without a quorum",
             cluster=server.cluster,
             position=server.position,
-            ended=ended_here(self.facts),
+            ended=ended,
             state=server.state,
             members=tuple(name for name in server.members if name in self.facts.members),
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),
