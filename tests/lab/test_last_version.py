@@ -1,7 +1,9 @@
-"""A cluster that the last released version built is taken over by this one, while customers shop."""
+"""A cluster that an earlier version built is taken over by this one, while customers shop."""
 
 import re
+import shutil
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -9,24 +11,22 @@ import pytest
 from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
-from lab.cluster import ROOT, LabCluster, spec_of
+from lab.cluster import IGNORED, ROOT, LabCluster, spec_of
 from lab.installed import from_commit, run
 from lab.measurements import Measured
+from lab.tills import LAYERS, clients, losses, open_tills, stock
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
+# The last commit whose programs on servers did not stand on `host/`.
+BEFORE_THE_LIBRARY = "abc770fdd3b25f5f716d694e5046a87a93dbc76f"
+UPKEEP = "  backup: {}\n  metrics: {}\n  logs: {}\n"
 
 
-@pytest.fixture
-def old(tmp_path: Path) -> Iterator[LabCluster]:
-    """The example with backups, metrics and logs, built by the last version alone: its lab, its shop, its apply."""
-    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
-    version, commit = next(each for each in released if each[0] != __version__)
-    folder = tmp_path / "old"
-    holdfast = from_commit(folder, commit)
-    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
-    spec = spec_of("former", "10.87.3").replace("layers:\n", "layers:\n  backup: {}\n  metrics: {}\n  logs: {}\n")
+@contextmanager
+def built_by(holdfast: Path, folder: Path, spec: str) -> Iterator[LabCluster]:
+    """Yield a cluster that another version has built alone: its lab, its shop, its apply."""
     cluster = LabCluster(folder, spec)
     try:
         run(folder, holdfast, "lab", "up")
@@ -34,6 +34,32 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
         yield cluster
     finally:
         run(folder, holdfast, "lab", "down")
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Iterator[LabCluster]:
+    """The example with backups, metrics and logs, built by the last version."""
+    released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
+    version, commit = next(each for each in released if each[0] != __version__)
+    folder = tmp_path / "old"
+    holdfast = from_commit(folder, commit)
+    assert run(folder, holdfast, "--version").split() == ["holdfast", version]
+    spec = spec_of("former", "10.87.3").replace("layers:\n", f"layers:\n{UPKEEP}")
+    with built_by(holdfast, folder, spec) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def old_with_everything(tmp_path: Path) -> Iterator[LabCluster]:
+    """Both databases, uploads, metrics, logs and a backup of each, all by `BEFORE_THE_LIBRARY`."""
+    folder = tmp_path / "old"
+    holdfast = from_commit(folder, BEFORE_THE_LIBRARY)
+    shutil.copytree(ROOT / "tests/data/till", folder / "till", ignore=IGNORED)
+    layers = f"{LAYERS}{UPKEEP}  app: {{domains: [shop.example.org], database: database, "
+    with built_by(holdfast, folder, spec_of("earlier", "10.87.3").replace("  app: {", layers)) as cluster:
+        open_tills(cluster)
+        run(folder, holdfast, "backup", "run", "-y")
+        yield cluster
 
 
 def invocations(cluster: LabCluster) -> dict[tuple[str, str], str]:
@@ -76,3 +102,19 @@ def test_the_plan_names_every_interruption_of_a_takeover(old: LabCluster, measur
     old.inside("b", "sed", "-i", newer, "/var/lib/holdfast/ledger.json")
     for verb in ("apply", "switchover"):
         assert "99.0.0" in old.holdfast(verb, "-y", expect=1).stderr
+
+
+def test_every_layer_is_taken_over_under_orders(old_with_everything: LabCluster, measured: Measured) -> None:
+    cluster = old_with_everything
+    before = stock(cluster)
+    with clients(cluster) as record:
+        print(cluster.holdfast("apply", "-y", timeout_s=1800).stdout)
+        cluster.ready()
+        record.wait_until_served()
+    measured("acknowledged", str(record))
+    measured("failed requests", record.refusals.total())
+    assert losses(cluster, record, before, {}) == []
+    assert not record.refusals
+    assert cluster.data("plan")["changes"] == []
+    # The new programs can read the repositories of the old ones.
+    cluster.holdfast("backup", "prove", "-y", timeout_s=900)
