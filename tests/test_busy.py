@@ -18,10 +18,10 @@ def test_who_is_in_the_middle_of_something_comes_late_and_may_finish_it(lab: Lab
     lab.roles(a="replica", b="replica busy 0.2", c="replica")
     lab.told.clear()
     lab.apply(spec(size=11))
-    order = [text.partition("  ")[0] for text in lab.told if text.startswith(("changing", "waiting for the end"))]
+    order = [text.partition("  ")[0] for text in lab.told if text.startswith(("changing", "waiting for job"))]
     assert order == [
         "changing store@a",
         "changing store@c",
-        "waiting for the end of job bill on b",
+        "waiting for job bill to finish on b",
         "changing store@b",
     ]

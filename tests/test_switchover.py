@@ -218,7 +218,8 @@ def test_a_leader_that_hangs_is_stopped_immediately_or_the_switchover_fails(tmp_
     stop.__globals__.update(FAST_STOP_TIMEOUT_S=0.05, REAP_TIMEOUT_S=0.0)
     for ignored, immediate_s in (("INT", 30.0), ("INT QUIT", 0.05)):
         stop.__globals__["IMMEDIATE_STOP_TIMEOUT_S"] = immediate_s
-        argv = ("sh", "-c", f"ulimit -c 0; trap '' {ignored}; echo; exec sleep 60")
+        # A shell ignores SIGQUIT in what it starts in the background, and the tests would pass that on.
+        argv = ("env", "--default-signal=QUIT", "sh", "-c", f"ulimit -c 0; trap '' {ignored}; echo; exec sleep 60")
         with subprocess.Popen(argv, cwd=tmp_path, stdout=subprocess.PIPE) as postmaster:
             assert postmaster.stdout
             postmaster.stdout.readline()
