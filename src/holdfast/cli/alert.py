@@ -2,7 +2,7 @@
 
 import asyncio
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.views.alerts import alerts_lines
 
@@ -11,7 +11,7 @@ def alert_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """Show the firing alerts, urgent ones first, each with what to do."""
-    cluster = cluster_of(file, open_design(file), without=without)
+    cluster = open_cluster(file, without=without)
     found = asyncio.run(cluster.alerts())
     data = {"schema_version": 1, "cluster": cluster.design.spec.name, "alerts": [each.as_json() for each in found]}
     emit(output, data, alerts_lines(found))
@@ -19,6 +19,6 @@ def alert_list(
 
 def alert_test(file: FileOption = CLUSTER_FILE, without: WithoutOption = None) -> None:
     """Send a test alert to all receivers. It resolves after a minute."""
-    cluster = cluster_of(file, open_design(file), without=without)
+    cluster = open_cluster(file, without=without)
     host = asyncio.run(cluster.try_alerts())
     say(f"all receivers accepted the test alert from {host}; it resolves within a minute")

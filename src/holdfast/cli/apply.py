@@ -8,15 +8,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.changes import apply_plan
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    TakeOverOption,
-    TimeoutOption,
-    WithoutOption,
-    cluster_of,
-    open_design,
-)
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TakeOverOption, TimeoutOption, WithoutOption, open_cluster
 from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
@@ -32,8 +24,7 @@ def apply(
     take_over: TakeOverOption = False,
 ) -> None:
     """Bring the servers to the design, stage by stage behind health gates. A second run changes nothing."""
-    design = open_design(file)
-    cluster = cluster_of(file, design, timeout_s, without)
+    cluster = open_cluster(file, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
     apply_plan(cluster, plan, yes or saved is not None, diffs=saved is None, take_over=take_over)
 

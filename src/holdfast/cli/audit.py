@@ -10,15 +10,7 @@ import typer
 from holdfast.audit.audit import audit as audited
 from holdfast.audit.lists import newest_lists
 from holdfast.audit.result import Audit, Severity, compared
-from holdfast.cli.common import (
-    CLUSTER_FILE,
-    FileOption,
-    ListsOption,
-    WithoutOption,
-    authority_file,
-    cluster_of,
-    open_design,
-)
+from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, WithoutOption, authority_file, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
@@ -40,9 +32,8 @@ def audit(
     known vulnerabilities, missing updates and readable secrets, and checks logins and the edge's TLS settings.
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
-    design, former = open_design(file), _former(file)
-    cluster = cluster_of(file, design, without=without)
-    with recorded(file, "audit", design.digest) as run:
+    cluster, former = open_cluster(file, without=without), _former(file)
+    with recorded(file, "audit", cluster.design.digest) as run:
         found = compared(asyncio.run(_audit(cluster, lists)), former)
         run.write(RESULT, found.as_json())
         run.write_text("report.md", audit_markdown(found))

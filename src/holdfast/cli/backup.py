@@ -12,6 +12,7 @@ from holdfast.cli.common import (
     TimeoutOption,
     WithoutOption,
     cluster_of,
+    open_cluster,
     open_design,
     site_in_charge,
     without_standby,
@@ -29,14 +30,14 @@ def backup_list(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """List each backup repository, with the period that can be restored and the space used."""
-    _show(cluster_of(file, open_design(file), without=without), output)
+    _show(open_cluster(file, without=without), output)
 
 
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
     """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or if there is no backup."""
-    found = _show(cluster_of(file, open_design(file), without=without), output, thorough=True)
+    found = _show(open_cluster(file, without=without), output, thorough=True)
     sick = [each for each in found if each.problem]
     if sick or not found:
         complain("; ".join(f"{each.database} on {each.place}: {each.problem}" for each in sick) or "no backups")

@@ -112,6 +112,11 @@ def open_design(file: Path) -> Design:
         raise BindError(f"{file}: {error}; is a layer missing?") from error
 
 
+def open_cluster(file: Path, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None) -> Cluster:
+    """Return the cluster as its file designs it. Raises what `open_design` and `cluster_of` do."""
+    return cluster_of(file, open_design(file), timeout_s, without)
+
+
 def cluster_of(
     file: Path, design: Design, timeout_s: float = gate.TIMEOUT_S, without: Sequence[str] | None = None
 ) -> Cluster:

@@ -4,7 +4,7 @@ import asyncio
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, complain, emit
 from holdfast.model.errors import Exit
 from holdfast.runner.plan import Plan
@@ -17,7 +17,7 @@ def diff(
     without: WithoutOption = None,
 ) -> None:
     """Show where servers differ from what Holdfast left there (drift). Exit code 6 when they do."""
-    whole = asyncio.run(cluster_of(file, open_design(file), without=without).plan())
+    whole = asyncio.run(open_cluster(file, without=without).plan())
     drift = Plan(whole.cluster, whole.digest, tuple(c for c in whole.changes if c.drift), (), whole.unreachable)
     emit(output, drift.as_json(), plan_lines(drift, diffs=True))
     if whole.unreachable:

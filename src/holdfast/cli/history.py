@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, say, show
 from holdfast.design.design import plain
 from holdfast.model.errors import UsageError
@@ -25,7 +25,7 @@ def history(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """List what all operators did to the cluster, oldest first. The servers keep this history."""
-    cluster = cluster_of(file, open_design(file))
+    cluster = open_cluster(file)
     if cluster.vault.is_new:
         say("this folder does not know the cluster: if it runs already, holdfast join gets its history")
     else:

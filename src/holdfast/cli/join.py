@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, address_of, open_cluster
 from holdfast.cli.terminal import say
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
@@ -37,7 +37,7 @@ def join(
     A new folder accepts any SSH host key, unless HOLDFAST_HOST_KEYS has the content of an operator's
     .holdfast/known_hosts.json.
     """
-    cluster = cluster_of(file, open_design(file))
+    cluster = open_cluster(file)
     _pin_host_keys(file, cluster.design.spec)
     problem = "the recovery key is missing"
     for key in _keys(cluster.vault):

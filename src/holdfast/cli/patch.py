@@ -13,7 +13,7 @@ from pydantic import TypeAdapter, ValidationError
 from holdfast.audit.exposure import tell_exposure
 from holdfast.audit.lists import Lists, newest_lists
 from holdfast.cli.changes import perform
-from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, open_cluster
 from holdfast.cli.drill_environment import lab_under
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.lab.processes import running
@@ -62,7 +62,7 @@ def patch(
         raise UsageError("choose one: names of packages, --all or --rollback")
     if wrong := [name for name in names if not _PACKAGE.fullmatch(name)]:
         raise UsageError(f"{wrong[0]!r} is not the name of a Debian package, such as openssl")
-    cluster = _with_reboots(cluster_of(file, open_design(file)))
+    cluster = _with_reboots(open_cluster(file))
     known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
     for name, why in known.why.items():
         since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.changes import require_all_hosts
-from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, authority_file, cluster_of, open_cluster
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.design import Design
 from holdfast.host.certificates import LIFETIME, RENEW_BEFORE
@@ -37,7 +37,7 @@ def rotate(
     Every host must answer. After an interruption, run it again from any computer. It names the secrets that it cannot
     replace. If a laptop was stolen, first remove its key from ssh.operators and apply.
     """
-    cluster = cluster_of(file, open_design(file), timeout_s)
+    cluster = open_cluster(file, timeout_s)
     begins = cluster.vault.phase is Phase.NONE
     new_key = begins and not keep_recovery_key
     if new_key and os.environ.get(KEY_VARIABLE):

@@ -7,7 +7,7 @@ from typing import Annotated, NoReturn
 import typer
 from rich.live import Live
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, out
 from holdfast.design import cluster_status
 from holdfast.model.errors import Exit
@@ -31,7 +31,7 @@ def status(
     without: WithoutOption = None,
 ) -> None:
     """Show the state of every member. Exit code 0 healthy, 3 degraded or down, 4 unsafe, 5 unknown."""
-    cluster = cluster_of(file, open_design(file), without=without)
+    cluster = open_cluster(file, without=without)
     if watch:
         _watch(cluster, output)
     found = asyncio.run(cluster.status())

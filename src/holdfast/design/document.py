@@ -6,9 +6,9 @@ from collections.abc import Callable
 from ipaddress import IPv4Network
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
+from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
 
-from holdfast.model.fields import Address, WordError, matching, shown
+from holdfast.model.fields import Address, Section, WordError, matching, shown
 from holdfast.model.spec import Durability, SitePromises
 from holdfast.model.ssh_keys import public_key
 
@@ -129,16 +129,10 @@ HostName = Annotated[
     Field(json_schema_extra={"pattern": f"^{HOST_NAME}$"}),
 ]
 LayerName = Annotated[str, AfterValidator(layer_name)]
-Zone = Annotated[str, AfterValidator(matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1"))]
-User = Annotated[str, AfterValidator(matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user"))]
+Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rack1")]
+User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
-KeyFile = Annotated[str, AfterValidator(matching("(~/|[^~]|$).*", "a path; ~ stands for your own folder only"))]
-
-
-class Section(BaseModel):
-    """Base of every part of the document: keys it does not know are faults."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
+KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ stands for your own folder only")]
 
 
 class HostEntry(Section):
@@ -220,7 +214,7 @@ class PromisesEntry(Section):
     site: SitePromisesEntry = Field(default_factory=SitePromisesEntry, description="For a file with two sites.")
 
 
-OperatorName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop"))]
+OperatorName = Annotated[str, matching("[a-z][a-z0-9._-]{0,39}", "a name such as ann or ann-laptop")]
 PublicKey = Annotated[str, AfterValidator(public_key)]
 
 
@@ -255,7 +249,7 @@ _WEEKLY = matching(f"(({_DAY}(,{_DAY})* )?([01][0-9]|2[0-3]):[0-5][0-9])?", "a t
 class PatchEntry(Section):
     """When the servers install security updates by themselves."""
 
-    every: Annotated[str, AfterValidator(_WEEKLY)] = Field(
+    every: Annotated[str, _WEEKLY] = Field(
         default="",
         examples=["Sun 03:00"],
         description="Days and time in UTC: Sun 03:00, Tue,Fri 04:30, or 03:00 for every day. By default only "

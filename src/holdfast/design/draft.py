@@ -7,13 +7,13 @@ from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from holdfast.design import document_checks
 from holdfast.design.cache_per_app import split_caches
+from holdfast.design.cross_field_rules import addresses_of, network_of, unknown_hosts, violations
 from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry
 from holdfast.design.errors import did_you_mean, nearest
+from holdfast.design.field_validation import validate
 from holdfast.design.schema import engines, keys_at, schema
 from holdfast.design.sites import site_faults, unfit, with_sites
-from holdfast.design.validate import validate
 from holdfast.design.validation_messages import FieldError, Known, once
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
@@ -62,7 +62,7 @@ def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft
     if document.sites and not of_sites:
         spec = with_sites(spec, document)
         of_sites = tuple(unfit(spec, document, components))
-    every = once((*formal, *of_layers, *of_sites, *_rules(document, data)))
+    every = once((*formal, *of_layers, *of_sites, *violations(document, data)))
     return Draft(spec, every, frozenset(declared) - frozenset(layers))
 
 
@@ -94,7 +94,7 @@ def _layer(
     if not isinstance(raw, dict):
         return None, []
     # Without any host the fault is not in the layer.
-    unknown = list(document_checks.unknown_hosts(name, entry.hosts, names)) if entry and names else []
+    unknown = list(unknown_hosts(name, entry.hosts, names)) if entry and names else []
     chosen = entry.engine if entry else raw.get("engine")
     engine = served.engines[kind][0] if chosen is None else chosen
     if engine not in served.engines[kind]:
@@ -135,29 +135,9 @@ def _unknown_engine(layer: str, engine: object, known: Iterable[str]) -> Iterato
         yield FieldError(("layers", layer, "engine"), message, did_you_mean(engine, known))
 
 
-def _rules(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
-    for key in ("hosts", "layers"):
-        if data.get(key) == {}:
-            yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
-    addresses = _addresses(document)
-    network = document_checks.network_of(document.network, addresses)
-    if document.network not in (None, network):
-        yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
-    for name, message, hint in (
-        *document_checks.duplicates(addresses),
-        *document_checks.misplaced(network, document.network is not None, {} if document.sites else addresses),
-    ):
-        yield FieldError(("hosts", name, "address"), message, hint)
-    yield from document_checks.contradictions(document.promises)
-
-
-def _addresses(document: Document) -> dict[str, str]:
-    return {name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()}
-
-
 def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:
-    addresses = _addresses(document)
-    network = document_checks.network_of(document.network, addresses)
+    addresses = addresses_of(document)
+    network = network_of(document.network, addresses)
     spare = _unused(network, {*addresses.values(), *(getattr(each.options, "vip", None) for each in layers.values())})
     return Spec(
         name=document.name,

@@ -19,7 +19,7 @@ from holdfast.design.document import (
     duration,
 )
 from holdfast.design.yamltext import Path
-from holdfast.model.spec import Layer, Spec
+from holdfast.model.spec import Promises, SitePromises, Spec
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,11 @@ class Setting:
 
 def settings(spec: Spec, given: frozenset[Path]) -> tuple[Setting, ...]:
     """Return every setting of a spec; ``given`` are the paths that its file gives a value."""
-    rows = (*_top(spec), *_hosts(spec), *_layers(spec), *_rest(spec))
-    return tuple(Setting(path, value, _origin(path, given), doc) for path, value, doc in rows)
+    return tuple(
+        Setting((*at, key), value, _origin((*at, key), given), model.model_fields[key].description or "")
+        for at, model, values in _sections(spec)
+        for key, value in values.items()
+    )
 
 
 def _origin(path: tuple[str, ...], given: frozenset[Path]) -> Literal["given", "default"]:
@@ -54,55 +57,26 @@ def as_json(found: Iterable[Setting]) -> list[dict[str, Any]]:
     return [{"key": each.name, "value": each.value, "origin": each.origin, "doc": each.doc} for each in found]
 
 
-Row = tuple[tuple[str, ...], Any, str]
-
-
-def _doc(model: type[BaseModel], key: str) -> str:
-    return model.model_fields[key].description or ""
-
-
-def _top(spec: Spec) -> Iterator[Row]:
-    yield ("name",), spec.name, _doc(Document, "name")
-    yield ("network",), str(spec.network), _doc(Document, "network")
-
-
-def _hosts(spec: Spec) -> Iterator[Row]:
+def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
+    """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
+    yield (), Document, {"name": spec.name, "network": str(spec.network)}
     for host in spec.hosts:
-        yield ("hosts", host.name, "address"), host.address, _doc(HostEntry, "address")
-        yield ("hosts", host.name, "zone"), host.zone, _doc(HostEntry, "zone")
-        if host.site:
-            yield ("hosts", host.name, "site"), host.site, _doc(HostEntry, "site")
+        at_site = {"site": host.site} if host.site else {}
+        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **at_site}
     for site in spec.sites:
-        for key, value in (("standby", site.standby), ("network", str(site.network)), ("vip", site.vip or None)):
-            yield ("sites", site.name, key), value, _doc(SiteEntry, key)
-
-
-def _layers(spec: Spec) -> Iterator[Row]:
+        values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
+        yield ("sites", site.name), SiteEntry, values
     # As the file has them: what is one layer there may be one for each application.
     for name, layer in {layer.written: layer for layer in spec.layers.values()}.items():
-        yield ("layers", name, "kind"), layer.kind, _doc(LayerEntry, "kind")
-        yield ("layers", name, "engine"), layer.engine, _doc(LayerEntry, "engine")
-        yield ("layers", name, "hosts"), list(layer.hosts), _doc(LayerEntry, "hosts")
-        yield from _options(layer)
-
-
-def _options(layer: Layer) -> Iterator[Row]:
-    values = layer.options.model_dump(mode="json")
-    for key in type(layer.options).model_fields:
-        yield ("layers", layer.written, key), values[key], _doc(type(layer.options), key)
-
-
-def _rest(spec: Spec) -> Iterator[Row]:
-    promises, ssh = spec.promises, spec.ssh
-    yield ("promises", "rto"), duration(promises.rto_s), _doc(PromisesEntry, "rto")
-    yield ("promises", "rpo"), duration(promises.rpo_s), _doc(PromisesEntry, "rpo")
-    yield ("promises", "durability"), promises.durability.value, _doc(PromisesEntry, "durability")
+        yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
+        yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")
+    yield ("promises",), PromisesEntry, {**_objectives(spec.promises), "durability": spec.promises.durability.value}
     if spec.sites:
-        yield ("promises", "site", "rto"), duration(spec.site_promises.rto_s), _doc(SitePromisesEntry, "rto")
-        yield ("promises", "site", "rpo"), duration(spec.site_promises.rpo_s), _doc(SitePromisesEntry, "rpo")
-    yield ("ssh", "user"), ssh.user, _doc(SshEntry, "user")
-    yield ("ssh", "port"), ssh.port, _doc(SshEntry, "port")
-    yield ("ssh", "key"), ssh.key, _doc(SshEntry, "key")
-    yield ("drills", "allowed"), spec.drills_allowed, _doc(DrillsEntry, "allowed")
-    yield ("drills", "stop_after"), duration(spec.drills_stop_s), _doc(DrillsEntry, "stop_after")
-    yield ("patch", "every"), spec.patch_every, _doc(PatchEntry, "every")
+        yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)
+    yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key}
+    yield ("drills",), DrillsEntry, {"allowed": spec.drills_allowed, "stop_after": duration(spec.drills_stop_s)}
+    yield ("patch",), PatchEntry, {"every": spec.patch_every}
+
+
+def _objectives(promises: Promises | SitePromises) -> dict[str, str]:
+    return {"rto": duration(promises.rto_s), "rpo": duration(promises.rpo_s)}

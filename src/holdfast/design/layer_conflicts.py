@@ -5,14 +5,14 @@ from dataclasses import replace
 
 from holdfast.design import bind
 from holdfast.design.bind import Declarations, Instances
-from holdfast.design.validation_messages import FieldError, where
+from holdfast.design.validation_messages import where
 from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.member import Member
-from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 
-def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[FieldError]:
+def layer_conflicts(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield a fault for every layer too many, service that a layer needs and nobody offers, and port taken twice."""
     yield from _too_many(spec, components)
     instances = bind.place(spec, components)
@@ -30,7 +30,7 @@ def unreachable_layers(spec: Spec, instances: Instances) -> tuple[Finding, ...]:
     return (Finding(what, served, "run the clients on hosts of the cluster (layers app and edge)", severity="info"),)
 
 
-def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[FieldError]:
+def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Problem]:
     first: dict[str, Layer] = {}
     for layer in spec.layers.values():
         other = first.setdefault(layer.engine, layer)
@@ -39,12 +39,12 @@ def _too_many(spec: Spec, components: Mapping[str, Component]) -> Iterator[Field
                 f"layer {layer.name} is a second {layer.kind} with engine {layer.engine}, beside {other.name}; "
                 "a file can have one"
             )
-            yield FieldError(("layers", layer.name), message, "remove one of them", on_key=True)
+            yield Problem(("layers", layer.name), message, "remove one of them", on_key=True)
 
 
 def _lacking(
     spec: Spec, instances: Instances, declarations: Declarations, components: Mapping[str, Component]
-) -> Iterator[FieldError]:
+) -> Iterator[Problem]:
     offered = {offer.kind for each in declarations.values() for offer in each.offers}
     reported: set[tuple[str, str]] = set()
     for member, declaration in declarations.items():
@@ -55,7 +55,7 @@ def _lacking(
             reported.add((layer, need.kind))
             homes = sorted(_homes(spec, need.kind, components))
             hint = f"add {' or '.join(homes)} under layers" if homes else f"nothing here offers {need.kind}"
-            yield FieldError(("layers", layer), f"layer {layer} needs layer {' or '.join(homes) or need.kind}", hint)
+            yield Problem(("layers", layer), f"layer {layer} needs layer {' or '.join(homes) or need.kind}", hint)
 
 
 def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Iterator[str]:
@@ -71,7 +71,7 @@ def _homes(spec: Spec, service: str, components: Mapping[str, Component]) -> Ite
                 yield kind
 
 
-def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[FieldError]:
+def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> Iterator[Problem]:
     """Yield a fault at every port of the file's own choice that somebody else on the same host listens on."""
     owners: dict[tuple[str, int], Member] = {}
     reported: set[Path] = set()
@@ -81,7 +81,7 @@ def _crowded(spec: Spec, instances: Instances, declarations: Declarations) -> It
             for path, taken_by in _clashes(spec, instances, port, member, other):
                 if path not in reported:
                     reported.add(path)
-                    yield FieldError(
+                    yield Problem(
                         path, f"port {port} is taken by {taken_by.name}", f"set {where(path)} to another one"
                     )
 

@@ -10,7 +10,7 @@ from holdfast.design import bind, yamltext
 from holdfast.design.draft import Draft, draft
 from holdfast.design.errors import Located, SourceError, SpecError, nearest
 from holdfast.design.layer_conflicts import layer_conflicts
-from holdfast.design.validation_messages import FieldError, where
+from holdfast.design.validation_messages import where
 from holdfast.design.yamltext import Node, Path
 from holdfast.model.contract import Component, Instance
 from holdfast.model.fields import shown
@@ -53,7 +53,7 @@ def located(text: str, file: str, problems: Iterable[Problem]) -> Iterator[Locat
     """Yield problems about a good text, each with its place."""
     root, _ = yamltext.read(text, file)
     assert root is not None
-    return _located(root, file, (FieldError(each.path, each.message, each.hint, each.on_key) for each in problems))
+    return _located(root, file, problems)
 
 
 def given(text: str) -> frozenset[Path]:
@@ -71,13 +71,13 @@ def _no_mapping(root: Node | None, text: str, file: str) -> Located:
     return Located(file, root.at.line, root.at.column, f"the file must be a mapping of keys, not {kind}", needs)
 
 
-def _located(root: Node, file: str, faults: Iterable[FieldError]) -> Iterator[Located]:
+def _located(root: Node, file: str, faults: Iterable[Problem]) -> Iterator[Located]:
     for fault in faults:
         mark = yamltext.locate(root, fault.path, fault.on_key)
         yield Located(file, mark.line, mark.column, fault.message, fault.hint)
 
 
-def _placed(found: Draft, components: Mapping[str, Component]) -> Iterator[FieldError]:
+def _placed(found: Draft, components: Mapping[str, Component]) -> Iterator[Problem]:
     """Yield the faults that show once the components of one site have their hosts."""
     judged = [each for each in bind.place(found.spec, components).values() if _is_judged(each, found)]
     yield from _engine_faults(found, judged)
@@ -91,7 +91,7 @@ def _is_judged(instance: Instance, found: Draft) -> bool:
     return not found.broken or (not instance.component.kind and bool(found.spec.layers))
 
 
-def _engine_faults(found: Draft, judged: Iterable[Instance]) -> Iterator[FieldError]:
+def _engine_faults(found: Draft, judged: Iterable[Instance]) -> Iterator[Problem]:
     # An engine judges what is left of its layer: of a layer or option that lost a value it may say what only follows.
     spoilt = {fault.path[:2] for fault in found.faults}
     lost = {fault.path[:2] for fault in found.faults if not fault.on_key}
@@ -99,7 +99,7 @@ def _engine_faults(found: Draft, judged: Iterable[Instance]) -> Iterator[FieldEr
         for each in instance.component.rules.check(_without(found.spec, lost, instance.layer), instance.layer):
             follows = each.path in spoilt or (len(each.path) == 3 and each.path[:2] in lost)
             if not follows:
-                yield FieldError(each.path, each.message, each.hint, each.on_key)
+                yield each
 
 
 def _without(spec: Spec, lost: Set[Path], layer: Layer) -> Spec:
@@ -108,7 +108,7 @@ def _without(spec: Spec, lost: Set[Path], layer: Layer) -> Spec:
     return replace(spec, layers={name: each for name, each in spec.layers.items() if name not in others})
 
 
-def _idle_hosts(found: Draft, judged: Iterable[Instance]) -> Iterator[FieldError]:
+def _idle_hosts(found: Draft, judged: Iterable[Instance]) -> Iterator[Problem]:
     if found.broken or not found.spec.layers:
         return
     used = {name for layer in found.spec.layers.values() for name in layer.hosts}
@@ -116,21 +116,21 @@ def _idle_hosts(found: Draft, judged: Iterable[Instance]) -> Iterator[FieldError
     for host in found.spec.hosts:
         if host.name not in used:
             message = f"host {host.name} is in no layer: it would get nothing"
-            yield FieldError(("hosts", host.name), message, "add it to a layer, or remove it", on_key=True)
+            yield Problem(("hosts", host.name), message, "add it to a layer, or remove it", on_key=True)
 
 
 def _sources(
     spec: Spec, components: Mapping[str, Component], data: Mapping[str, Any], read_source: ReadSource
-) -> tuple[dict[str, Source], list[FieldError]]:
+) -> tuple[dict[str, Source], list[Problem]]:
     found: dict[str, Source] = {}
-    faults: list[FieldError] = []
+    faults: list[Problem] = []
     for name, layer in spec.layers.items():
         if path := components[layer.engine].releases.source(layer):
             try:
                 found[name] = Source(name, path, read_source(path, name))
             except SourceError as error:
                 key = _key_of(data, name, path)
-                faults.append(FieldError(key, f"{where(key)}: {shown(path)} {error.message}", error.hint))
+                faults.append(Problem(key, f"{where(key)}: {shown(path)} {error.message}", error.hint))
     return found, faults
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address
 
-from holdfast.design import document_checks
+from holdfast.design.cross_field_rules import misplaced, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
@@ -43,7 +43,7 @@ def with_sites(spec: Spec, document: Document) -> Spec:
     for name, entry in sorted(document.sites.items(), key=lambda each: each[1].standby):
         network, vip = (None, None) if entry.standby else (document.network, spec.entry.vip)
         addresses = {host.name: host.address for host in hosts if host.site == name}
-        found = entry.network or document_checks.network_of(network, addresses)
+        found = entry.network or network_of(network, addresses)
         sites.append(Site(name, found, entry.vip or vip or "", entry.standby))
     layers = {name: _at_both(layer, hosts).with_vip(sites[0].vip) for name, layer in spec.layers.items()}
     promises = SitePromises(document.promises.site.rto, document.promises.site.rpo)
@@ -64,10 +64,8 @@ def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -
     """Yield addresses outside the network of their site, and layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in document.hosts)
-        for name, message, _ in document_checks.misplaced(
-            site.network, True, {host.name: host.address for host in hosts}
-        ):
-            yield FieldError(("hosts", name, "address"), message, f"check its site, or set sites.{site.name}.network")
+        for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
+            yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
         vip = document.sites[site.name].vip
         if vip and IPv4Address(vip) not in site.network and not spec.entry.moved_by_provider:
             yield FieldError(("sites", site.name, "vip"), f"vip {vip} lies outside the network {site.network}")

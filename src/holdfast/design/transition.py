@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from holdfast.design.bind import called
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import Layout, Places, data_of, layout_of
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.spec import Host, Layer
 
@@ -268,11 +269,8 @@ def _arrivals(phase: Phase) -> Iterator[str]:
 
 
 def _by_host(design: Design, members: Iterable[Member]) -> dict[str, list[Member]]:
-    found: dict[str, list[Member]] = {}
-    for member in sorted(members, key=lambda each: each.host):
-        if not design.components[member.component].system:
-            found.setdefault(member.host, []).append(member)
-    return found
+    told = (member for member in members if not design.components[member.component].system)
+    return grouped((member.host, member) for member in sorted(told, key=lambda each: each.host))
 
 
 def _names(names: Iterable[str]) -> str:

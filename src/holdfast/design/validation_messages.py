@@ -8,6 +8,7 @@ from typing import Any
 from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.yamltext import Path, glued
 from holdfast.model.fields import shown
+from holdfast.model.spec import Problem
 
 # Error types of the model library that mean a value of the wrong kind, and the kind they ask for.
 _KINDS = {
@@ -41,18 +42,13 @@ Known = Callable[[Path], frozenset[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class FieldError:
-    """A fault and the path of keys it belongs to.
+class FieldError(Problem):
+    """A problem with what `once` needs to tell causes from consequences.
 
-    ``on_key``: the key itself is wrong, not its value; ``lacks``: the key that is missing there; ``empty``: a part
-    that cannot be empty is, so what belongs to it may stand beside it; ``about``: what is missing elsewhere, and is
-    told in one place only.
+    ``lacks``: the key that is missing there; ``empty``: a part that cannot be empty is, so what belongs to it may
+    stand beside it; ``about``: what is missing elsewhere, and is told in one place only.
     """
 
-    path: Path
-    message: str
-    hint: str = ""
-    on_key: bool = False
     lacks: str = ""
     empty: bool = False
     about: str = ""

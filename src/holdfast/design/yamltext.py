@@ -3,7 +3,8 @@
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Any, NoReturn
+from itertools import takewhile
+from typing import Any
 
 from ruamel.yaml import YAML
 from ruamel.yaml.error import MarkedYAMLError
@@ -346,7 +347,8 @@ class _Builder:
     def _entry(self, event: Any, depth: int, entries: dict[str, Entry]) -> None:
         at = _mark(event.start_mark)
         if not isinstance(event, ScalarEvent):
-            self._refuse_key(at)
+            hint = "quote texts that begin with * { ["
+            raise _Stop(at, "a key must be plain text, not a list, mapping or alias", hint)
         name = "" if self._scalar(event, at).value == "" else _whole(event.value)
         node = self._node(next(self._events), depth + 1)
         if name == "<<" and event.style is None:
@@ -360,14 +362,8 @@ class _Builder:
             self.faults.append((at, f"duplicate key {shown(name)}, first given in line {first}", "keep one of them"))
         entries.setdefault(name, Entry(at, node))
 
-    def _refuse_key(self, at: Mark) -> NoReturn:
-        raise _Stop(at, "a key must be plain text, not a list, mapping or alias", "quote texts that begin with * { [")
-
     def _until(self, end: type) -> Iterator[Any]:
-        for event in self._events:
-            if isinstance(event, end):
-                return
-            yield event
+        return takewhile(lambda event: not isinstance(event, end), self._events)
 
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
         found = self._anchors.get(event.anchor)

@@ -2,18 +2,16 @@
 
 from typing import Self
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import Field, model_validator
 
-from holdfast.model.fields import Address, PackageName, ShellCommand, WordError
+from holdfast.model.fields import Address, PackageName, Section, ShellCommand, WordError
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"
 
 
-class Announce(BaseModel):
+class Announce(Section):
     """A command that moves a provider's address, or a name server that takes updates (RFC 2136)."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     command: ShellCommand | None = Field(
         default=None, description="Shell command that directs traffic to the host on which it runs."

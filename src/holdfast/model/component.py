@@ -169,6 +169,13 @@ class Context:
         """Return the services of a kind that this member uses, sorted by host."""
         return bound(self.bindings, terms)
 
+    def endpoints(self, terms: type[T]) -> tuple[list[str], list[str]]:
+        """Return ADDRESS:PORT of such a service on this host, and of the others in an order that spreads the load."""
+        near = [f"127.0.0.1:{each.offer.port}" for each in self.bound(terms) if each.host == self.host]
+        far = [f"{each.host.address}:{each.offer.port}" for each in self.bound(terms) if each.host != self.host]
+        turn = self.peers.index(self.host) % max(len(far), 1)
+        return near, [*far[turn:], *far[:turn]]
+
 
 @dataclass(frozen=True, slots=True)
 class Drain:

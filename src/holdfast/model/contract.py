@@ -40,8 +40,8 @@ class Rules:
     - ``guarantees``: of a database; `components/databases.py` derives rules from them.
     """
 
-    check: Callable[[Spec, Layer], tuple[Problem, ...]] = lambda _spec, _layer: ()
-    weaknesses: Callable[[Spec, Layer], tuple[Finding, ...]] = lambda _spec, _layer: ()
+    check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
+    weaknesses: Callable[[Spec, Layer], Iterable[Finding]] = lambda _spec, _layer: ()
     outage: Callable[[Context, Loss], Outage] = _AWAY
     files: Callable[[Layer], Mapping[str, str]] = lambda _layer: {}
     examine: Callable[[Spec, Layer, Mapping[str, str], datetime], tuple[Problem | Finding, ...]] = (

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from ipaddress import AddressValueError, IPv4Address, ip_address, ip_network
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, WithJsonSchema
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, WithJsonSchema
 
 INTERFACE = "(?=.*[A-Za-z])[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}"
 PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
@@ -28,6 +28,12 @@ _SHELLS = {"bash", "dash", "sh", "zsh"}
 _RUNNERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
 # Signs that mean something to a shell, and nothing to anybody else.
 _SHELL_SIGNS = re.compile(r"\$[A-Za-z_{(]|`|^(\||\|\||&|&&|;|[0-9]?>>?|[0-9]?>&[0-9]|<)$|^[^'\"]*;$")
+
+
+class Section(BaseModel):
+    """Base of every mapping that a person writes: keys it does not know are faults."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 class WordError(ValueError):
@@ -49,15 +55,15 @@ def seconds(duration: str) -> int:
     return int(duration.removesuffix(unit)) * {"s": 1, "min": 60, "h": 3600}[unit]
 
 
-def matching(pattern: str, words: str, hint: str = "") -> Callable[[str], str]:
-    """Return a checker of texts that have the form of a pattern."""
+def matching(pattern: str, words: str, hint: str = "") -> AfterValidator:
+    """Return the validator of texts that have the form of a pattern."""
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, value):
             raise WordError(f"must be {words}, not {shown(value)}", hint)
         return value
 
-    return check
+    return AfterValidator(check)
 
 
 def address(value: Any) -> str:
@@ -278,7 +284,7 @@ SiteFolder = Annotated[str, AfterValidator(site_folder)]
 Command = Annotated[str, AfterValidator(short), AfterValidator(command)]
 # A whole line for a shell.
 ShellCommand = Annotated[str, AfterValidator(short), Field(min_length=1)]
-Variable = Annotated[str, AfterValidator(matching(VARIABLE, "letters, digits and '_', and begin with no digit"))]
+Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', and begin with no digit")]
 Text = Annotated[
     str, BeforeValidator(as_text), AfterValidator(short), WithJsonSchema({"type": ["string", "number", "boolean"]})
 ]

@@ -4,20 +4,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, ClassVar
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import Field
 
 from holdfast.model.alert import Alert
-from holdfast.model.fields import matching
+from holdfast.model.fields import Section, matching
 from holdfast.model.spec import Options, Spec
 from holdfast.model.terms import Terms
 
-UserName = Annotated[str, AfterValidator(matching("[a-z][a-z0-9-]{0,31}", "a name of small letters, digits and '-'"))]
+UserName = Annotated[str, matching("[a-z][a-z0-9-]{0,31}", "a name of small letters, digits and '-'")]
 
 
-class Page(BaseModel):
+class Page(Section):
     """Settings of the web console."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     users: tuple[UserName, ...] = Field(
         default=("admin",), min_length=1, description="Who may see the page; each gets a password."

@@ -89,6 +89,11 @@ class File:
     early: bool = False
     sensitive: bool = False
 
+    @classmethod
+    def private(cls, path: str, content: str, user: str, unit: str = "", effect: Effect = Effect.NONE) -> "File":
+        """Return a file that only one user can read, and that no diff shows."""
+        return cls(path, content, user, user, 0o600, unit, effect, sensitive=True)
+
 
 @dataclass(frozen=True, slots=True)
 class Archive:

@@ -1,25 +1,30 @@
 """Spec: what a person wrote in ``cluster.yaml``, checked and completed with its defaults."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from ipaddress import IPv4Network
+from typing import Self
 from zlib import crc32
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
 from holdfast.model.announce import Announce
-from holdfast.model.fields import Address, BodySize, Interface, SiteName, SubFolder
+from holdfast.model.fields import Address, BodySize, Interface, Section, SiteName, SubFolder
+from holdfast.model.grouping import grouped
 from holdfast.model.rotation import Phase
 
 # What an application names that wants no cache.
 NO_CACHE = "none"
 
 
-class Options(BaseModel):
+class Options(Section):
     """Base of every engine's options: the keys of a layer besides ``engine`` and ``hosts``."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=False)
+    @classmethod
+    def of(cls, layer: "Layer") -> Self:
+        """Return the options of a layer; the defaults if it has none of this kind."""
+        return layer.options if isinstance(layer.options, cls) else cls()
 
     def hosts_with_files(self, _spec: "Spec", _hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return those hosts of a layer on which it has files that belong into backups."""
@@ -306,6 +311,20 @@ class Spec:
         first, *others = (*free, *reversed([host for host in hosts if host in databases]))
         zone = self.host(first).zone
         return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
+
+    def spread(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
+        """Return the chosen hosts, filled up to ``count`` from others, in new zones where possible; sorted."""
+        found = set(chosen)
+        rest = set(others) - found
+        while len(found) < count and (free := rest - found):
+            used = {self.host(name).zone for name in found}
+            found.add(min(free, key=lambda name: (self.host(name).zone in used, name)))
+        return tuple(sorted(found))
+
+    def majority_zone(self, hosts: tuple[str, ...]) -> tuple[str, list[str]] | None:
+        """Return the zone that has more than half of several hosts, and those in it; None without one."""
+        zones = grouped((self.host(name).zone, name) for name in hosts)
+        return next(((zone, own) for zone, own in zones.items() if 2 * len(own) > len(hosts) > 1), None)
 
     @property
     def entry(self) -> EntryOptions:

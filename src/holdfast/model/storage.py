@@ -4,26 +4,22 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Annotated
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import Field
 
-from holdfast.model.fields import matching
+from holdfast.model.fields import Section, matching
 from holdfast.model.retention import DEFAULT_RETENTION
 from holdfast.model.spec import Layer, Options, Spec
 
-Word = Annotated[str, AfterValidator(matching("[!-~]+", "one word"))]
-Bucket = Annotated[str, AfterValidator(matching("[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", "the name of a bucket"))]
-Server = Annotated[
-    str, AfterValidator(matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://"))
-]
-Days = Annotated[str, AfterValidator(matching("[1-9][0-9]{0,3}d", "a number of days such as 14d"))]
-TimeOfDay = Annotated[str, AfterValidator(matching("([01][0-9]|2[0-3]):[0-5][0-9]", "a time of day such as 02:30"))]
-Folder = Annotated[str, AfterValidator(matching("/[A-Za-z0-9._/-]+", "the whole path of a directory"))]
+Word = Annotated[str, matching("[!-~]+", "one word")]
+Bucket = Annotated[str, matching("[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", "the name of a bucket")]
+Server = Annotated[str, matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://")]
+Days = Annotated[str, matching("[1-9][0-9]{0,3}d", "a number of days such as 14d")]
+TimeOfDay = Annotated[str, matching("([01][0-9]|2[0-3]):[0-5][0-9]", "a time of day such as 02:30")]
+Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the whole path of a directory")]
 
 
-class Elsewhere(BaseModel):
+class Elsewhere(Section):
     """What all of them have in common."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     @property
     def place(self) -> str:
@@ -94,10 +90,8 @@ class Sftp(Elsewhere):
         return ("key", "known_hosts")
 
 
-class Place(BaseModel):
+class Place(Section):
     """One item of ``to``: hosts of this file, or somewhere else."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     hosts: tuple[str, ...] = Field(default=(), description="Hosts of this file; each keeps a whole set of backups.")
     s3: S3 | None = Field(default=None, description="Or: a bucket of an object storage.")
@@ -146,18 +140,13 @@ class Repository:
         return f"backup/{self.number}"
 
 
-def backup_options(layer: Layer) -> BackupOptions:
-    """Return the options that a layer of backups has with every engine."""
-    return layer.options if isinstance(layer.options, BackupOptions) else BackupOptions()
-
-
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     """Return all repositories in the order of the file; by default two hosts, so that one is never the leader's.
 
     A site has those on its own hosts. Off-site ones belong to the first one: sites must never share an archive.
     """
     named: list[tuple[str, Elsewhere | None]] = []
-    for each in backup_options(layer).to:
+    for each in BackupOptions.of(layer).to:
         named += [(host, None) for host in each.hosts] + ([("", each.elsewhere)] if each.elsewhere else [])
     if site := spec.by_site[0].site:
         own = {host.name for host in spec.by_site[0].hosts}

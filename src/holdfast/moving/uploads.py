@@ -85,8 +85,7 @@ class UploadFolder:
 
 def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return the folder that is meant ("": the only one) on every host. Raises UsageError when that is not clear."""
-    options = design.spec.layers[application].options
-    known = options.files if isinstance(options, SiteOptions) else ()
+    known = SiteOptions.of(design.spec.layers[application]).files
     if not known:
         hint = "write `files: [uploads]` there, and holdfast apply"
         raise UsageError(f"layer {application} has no folder of files: {hint}")

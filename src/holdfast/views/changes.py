@@ -1,14 +1,14 @@
 """What is shown before it is done: a plan in terraform's habits, and tasks; and what they interrupt."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
 
 from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.design.design import Design
 from holdfast.design.layout import data_of
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect
 from holdfast.model.task import Task
@@ -24,23 +24,14 @@ _TWICE = "Remaining members may restart one at a time, leaders after a switchove
 _KINDS = ("package", "user", "directory", "archive", "file", "link", "unit", "step")
 
 
-@dataclass(frozen=True, slots=True)
-class Block:
-    """The changes of one member; ``folded`` ones are only counted."""
-
-    member: Member
-    changes: tuple[Change, ...]
-    folded: bool
-
-
 def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType:
     """Return a plan as text; ``diffs`` adds the changed lines of each file, ``verbose`` folds nothing."""
-    blocks = blocks_of(plan, verbose)
+    blocks = grouped((each.member, each) for each in plan.changes if each.effect is not Effect.TAKEOVER)
     lines: list[Line] = [_takeover(each) for each in plan.takeovers]
     lines += [BLANK] if lines else []
     if blocks:
         title = say((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
-        lines += [title, BLANK, *_bodies(blocks, diffs), BLANK]
+        lines += [title, BLANK, *_bodies(blocks, diffs, verbose), BLANK]
     if plan.moves:
         moves = (say(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
         lines += [say(("Hosts change in this order:", "bold")), *moves, say((_TWICE, "dim"), indent=2), BLANK]
@@ -62,10 +53,8 @@ def step_lines(step: Task | Plan | Restart | MatchRelease | Patch) -> Renderable
 def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     """Return what becomes of a cluster that is taken off its servers, and where its data stays."""
     hosts = [host.name for host in design.spec.hosts if host.name not in without]
-    places: dict[tuple[str, str], list[str]] = {}
-    for member in design.members:
-        for folder in data_of(design, member):
-            places.setdefault((member.component, folder), []).append(member.host)
+    kept = ((member, folder) for member in design.members for folder in data_of(design, member))
+    places = grouped(((member.component, folder), member.host) for member, folder in kept)
     rows = [(Text(name, "bold"), Text(folder), Text(f"on {listed(own)}")) for (name, folder), own in places.items()]
     return Page(
         (
@@ -77,32 +66,25 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     )
 
 
-def blocks_of(plan: Plan, verbose: bool = False) -> tuple[Block, ...]:
-    """Return the changes of a plan by member, in the order of the plan; takeovers stand apart."""
-    members: dict[Member, list[Change]] = {}
-    for change in plan.changes:
-        if change.effect is not Effect.TAKEOVER:
-            members.setdefault(change.member, []).append(change)
-    return tuple(Block(member, tuple(own), not verbose and _foldable(own)) for member, own in members.items())
-
-
 def _foldable(changes: Sequence[Change]) -> bool:
     return len(changes) > _LISTED_MAX and all(each.action == "+" and not each.drift for each in changes)
 
 
-def _bodies(blocks: tuple[Block, ...], diffs: bool) -> Iterable[Line]:
-    yield from columns(_folded(block for block in blocks if block.folded), indent=2)
-    for block in blocks:
-        if not block.folded:
-            yield from _block(block, diffs)
+def _bodies(blocks: Mapping[Member, Sequence[Change]], diffs: bool, verbose: bool) -> Iterable[Line]:
+    """Yield the changes of each member; mere additions are only counted, and come first."""
+    folded = {member: changes for member, changes in blocks.items() if not verbose and _foldable(changes)}
+    yield from columns(_folded(folded), indent=2)
+    for member, changes in blocks.items():
+        if member not in folded:
+            yield from _block(member, changes, diffs)
 
 
-def _folded(blocks: Iterable[Block]) -> Iterable[Sequence[Text]]:
+def _folded(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
     """Return one row for all members of a component that get the same kinds of parts."""
-    rows: dict[tuple[str, str, Effect], list[str]] = {}
-    for block in blocks:
-        effect = max(change.effect for change in block.changes)
-        rows.setdefault((block.member.component, kinds(block.changes), effect), []).append(block.member.host)
+    rows = grouped(
+        ((member.component, kinds(changes), max(each.effect for each in changes)), member.host)
+        for member, changes in blocks.items()
+    )
     for (component, words, effect), hosts in rows.items():
         name = Text.assemble(("+", ACTIONS["+"]), " ", (component, "bold"))
         yield name, Text(f"on {listed(hosts)}"), Text(f"{words}  ").append_text(_effect(effect))
@@ -114,11 +96,11 @@ def kinds(changes: Iterable[Change]) -> str:
     return ", ".join(counted(counts[kind], kind) for kind in _KINDS if counts[kind])
 
 
-def _block(block: Block, diffs: bool) -> Iterable[Line]:
-    actions = {change.action for change in block.changes}
+def _block(member: Member, changes: Sequence[Change], diffs: bool) -> Iterable[Line]:
+    actions = {change.action for change in changes}
     action = actions.pop() if len(actions) == 1 else "~"
-    yield say((action, ACTIONS[action]), " ", (block.member.name, "bold"), indent=2)
-    for change in block.changes:
+    yield say((action, ACTIONS[action]), " ", (member.name, "bold"), indent=2)
+    for change in changes:
         yield _change(change)
         if diffs:
             yield from diff_lines(change.diff, indent=10)
@@ -177,10 +159,7 @@ def summary(plan: Plan) -> Text:
 
 def _interruptions(plan: Plan) -> Text:
     """Count members, not changes: three new files cost their unit one restart."""
-    worst: dict[Member, Effect] = {}
-    for change in plan.changes:
-        worst[change.member] = max(worst.get(change.member, Effect.NONE), change.effect)
-    counts = Counter(worst.values())
+    counts = Counter(map(max, grouped((each.member, each.effect) for each in plan.changes).values()))
     found = [
         Text(words, EFFECTS[effect])
         for effect, words in (

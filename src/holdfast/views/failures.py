@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.design.failures import Cost
+from holdfast.model.grouping import grouped
 from holdfast.model.outage import LASTING, Impact, Outage
 from holdfast.views.page import BLANK, Line, Page, say
 from holdfast.views.text import listed
@@ -62,9 +63,7 @@ def _groups(costs: Iterable[Cost]) -> Iterator[Line]:
 
 def alike(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]:
     """Return the failures that cost the same, in words, by what they cost."""
-    groups: dict[tuple[tuple[str, Outage], ...], list[str]] = {}
-    for each in costs:
-        groups.setdefault(tuple(each.outages.items()), []).append(each.failure.name)
+    groups = grouped((tuple(each.outages.items()), each.failure.name) for each in costs)
     return {outages: listed(names, NAMES) for outages, names in groups.items()}
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from holdfast.design.bind import in_waves
 from holdfast.design.design import Design
 from holdfast.model.component import Binding
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.terms import Terms
 from holdfast.views.text import unique
@@ -32,10 +33,8 @@ class Link:
 
 def links(design: Design) -> tuple[Link, ...]:
     """Return who uses whom, each pair and kind once."""
-    grouped: dict[tuple[Member, Member, str], list[Binding[Terms]]] = {}
-    for binding in design.bindings:
-        grouped.setdefault((binding.client, binding.server, binding.offer.kind), []).append(binding)
-    return tuple(_link(bindings) for bindings in grouped.values())
+    found = grouped(((each.client, each.server, each.offer.kind), each) for each in design.bindings)
+    return tuple(_link(bindings) for bindings in found.values())
 
 
 def _link(bindings: list[Binding[Terms]]) -> Link:
@@ -72,10 +71,8 @@ def _above(clients: Mapping[str, set[str]], upper: str, lower: str) -> bool:
 
 def offered(design: Design, component: str) -> Mapping[str, tuple[int, ...]]:
     """Return kind → ports of what a component's members offer."""
-    found: dict[str, set[int]] = {}
-    for offer in (offer for member in design.of(component) for offer in design.declarations[member].offers):
-        found.setdefault(offer.kind, set()).add(offer.port)
-    return {kind: tuple(sorted(ports)) for kind, ports in found.items()}
+    offers = ((offer.kind, offer.port) for each in design.of(component) for offer in design.declarations[each].offers)
+    return {kind: tuple(sorted(set(ports))) for kind, ports in grouped(offers).items()}
 
 
 def entrances(design: Design) -> tuple[Member, ...]:

@@ -7,6 +7,7 @@ from itertools import groupby
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.views.picture import layer_of, offered, rows, system_components
+from holdfast.views.text import in_rows
 from holdfast.views.topology import hosts_in, zones
 
 MARGIN = 32
@@ -92,7 +93,7 @@ def lay_out(design: Design) -> PictureLayout:
     order = rows(design)
     lines = tuple(Row(name, _words(design, name), first_row + index * PITCH) for index, name in enumerate(order))
     chips_y = first_row + len(order) * PITCH - (PITCH - BOX_HEIGHT) + 22
-    chip_rows = _chip_rows(system_components(design))
+    chip_rows = in_rows(system_components(design), chip_width, CARD_WIDTH - 12, CHIP_GAP)
     card_height = chips_y + len(chip_rows) * (CHIP_HEIGHT + CHIP_GAP) + 10 - (top + ZONE_HEAD)
     zone_boxes, cards = _place_hosts(design, top, card_height)
     drawn = max(zone.right for zone in zone_boxes.values())
@@ -148,19 +149,6 @@ def _boxes(design: Design, lines: Sequence[Row], cards: Mapping[str, Box]) -> di
 def chip_width(name: str) -> float:
     """Return the width of a chip with a name."""
     return 25 + 6 * len(name)
-
-
-def _chip_rows(names: Sequence[str]) -> list[list[str]]:
-    """Break names into rows that fit into a card."""
-    found: list[list[str]] = []
-    left = 0.0
-    for name in names:
-        if not found or left < chip_width(name):
-            found.append([])
-            left = CARD_WIDTH - 12.0
-        found[-1].append(name)
-        left -= chip_width(name) + CHIP_GAP
-    return found
 
 
 def _chips(

@@ -8,6 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 from holdfast.design.cluster_status import Status
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, say
@@ -116,10 +117,7 @@ def _counts(states: Iterable[State]) -> Text:
 
 
 def _roles(members: Iterable[tuple[Member, Reading]]) -> Text:
-    holders: dict[str, list[str]] = {}
-    for member, reading in members:
-        if reading.role:
-            holders.setdefault(reading.role, []).append(member.host)
+    holders = grouped((reading.role, member.host) for member, reading in members if reading.role)
     leading_first = sorted(holders, key=lambda role: (role not in LEADING_ROLES, role))
     return Text(", ").join(_role(role, holders[role]) for role in leading_first)
 
@@ -132,10 +130,8 @@ def _role(role: str, hosts: list[str]) -> Text:
 
 def problems(status: Status) -> tuple[Problem, ...]:
     """Return what is not well, the most urgent first; members of a silent host are told as one."""
-    by_host: dict[str, dict[Member, Reading]] = {}
-    for member, reading in status.members:
-        by_host.setdefault(member.host, {})[member] = reading
-    found = [each for host, readings in sorted(by_host.items()) for each in _problems_on(host, readings)]
+    by_host = grouped((member.host, (member, reading)) for member, reading in status.members)
+    found = [each for host, readings in sorted(by_host.items()) for each in _problems_on(host, dict(readings))]
     silent = any(each.subject.startswith(_HOST) for each in found)
     # While a host is away the others sort themselves out: looking again is what helps, not an apply.
     findings = [
@@ -170,10 +166,7 @@ def _remedy(reading: Reading) -> str:
 
 
 def _warnings(status: Status) -> Iterable[Line]:
-    warnings: dict[str, list[str]] = {}
-    for member, reading in status.members:
-        if reading.warning:
-            warnings.setdefault(clean(reading.warning), []).append(member.name)
+    warnings = grouped((clean(each.warning), member.name) for member, each in status.members if each.warning)
     if warnings:
         yield BLANK
     for warning, names in warnings.items():

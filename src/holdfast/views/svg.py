@@ -5,9 +5,10 @@ from collections.abc import Iterable, Mapping
 from holdfast.design import cluster_status
 from holdfast.design.cluster_status import Status
 from holdfast.design.design import Design
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
-from holdfast.views.picture import Link, entrances, links, offered, peer_reasons
+from holdfast.views.picture import entrances, links, offered, peer_reasons
 from holdfast.views.picture_curves import between_neighbours, curve, drawable, ports
 from holdfast.views.picture_layout import (
     LABELS_WIDTH,
@@ -186,9 +187,7 @@ def _ties(design: Design, layout: PictureLayout, readings: Mapping[Member, Readi
     found = drawable(layout, links(design))
     where = ports(layout, found)
     silent = {member for member, reading in readings.items() if reading.state in _SILENT}
-    pairs: dict[tuple[Member, Member], list[Link]] = {}
-    for link in found:
-        pairs.setdefault((link.client, link.server), []).append(link)
+    pairs = grouped(((link.client, link.server), link) for link in found)
     for (client, server), own in pairs.items():
         classes = ["tie", _hue(layout, server.component)]
         classes += ["here"] if client.host == server.host else []

@@ -1,6 +1,6 @@
 """Counting, listing and cleaning text before a person sees it. Pure."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 from unicodedata import category
 
@@ -43,6 +43,16 @@ def joined(names: Sequence[str], word: str = "and") -> str:
 def unique(things: Iterable[T]) -> tuple[T, ...]:
     """Return things in their order, each once."""
     return tuple(dict.fromkeys(things))
+
+
+def in_rows(things: Iterable[T], width_of: Callable[[T], float], width: float, gap: float) -> list[list[T]]:
+    """Return things in rows no wider than ``width``, with gaps between them; one that is wider stands alone."""
+    rows: list[list[T]] = []
+    for thing in things:
+        if not rows or sum(width_of(each) + gap for each in rows[-1]) + width_of(thing) > width:
+            rows.append([])
+        rows[-1].append(thing)
+    return rows
 
 
 def hosts_in_words(names: Iterable[str], every: Iterable[str]) -> str:

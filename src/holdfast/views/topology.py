@@ -5,9 +5,10 @@ from math import isinf
 
 from holdfast.design.design import Design
 from holdfast.model.component import Flow
+from holdfast.model.grouping import grouped
 from holdfast.model.spec import Host, Promises
 from holdfast.views.picture import Link, entrances, links, rows, system_components
-from holdfast.views.text import counted, hosts_in_words, listed, unique
+from holdfast.views.text import counted, hosts_in_words, in_rows, listed, unique
 
 WIDTH = 100
 _GAP = 2
@@ -16,10 +17,11 @@ _GAP = 2
 def topology_text(design: Design, width: int = WIDTH) -> str:
     """Return the picture as lines of text no wider than ``width`` as far as names allow."""
     order = rows(design)
+    boxes = [_zone(design, zone, order) for zone in zones(design)]
     parts = [
         [_title(design), f"promised: {promise_words(design.spec.promises)}"],
         _edge(design),
-        side_by_side([_zone(design, zone, order) for zone in zones(design)], width),
+        [line for row in in_rows(boxes, lambda box: len(box[0]), width, _GAP) for line in _joined(row)],
         _section("Connections between machines", _flow_table(design)),
         _section("On the same machine", _local_table(design)),
     ]
@@ -85,22 +87,6 @@ def _host(design: Design, host: Host, order: tuple[str, ...]) -> list[str]:
     return [f"{host.name}  {host.address}", *above, *([f"  ({', '.join(system)})"] if system else [])]
 
 
-def side_by_side(boxes: Sequence[list[str]], width: int) -> list[str]:
-    """Return boxes of text in rows no wider than ``width``; a box that is wider stands alone."""
-    lines: list[str] = []
-    row: list[list[str]] = []
-    for box in boxes:
-        if row and _row_width([*row, box]) > width:
-            lines += _joined(row)
-            row = []
-        row.append(box)
-    return lines + _joined(row) if row else lines
-
-
-def _row_width(boxes: Sequence[list[str]]) -> int:
-    return sum(len(box[0]) for box in boxes) + _GAP * (len(boxes) - 1)
-
-
 def _joined(boxes: Sequence[list[str]]) -> list[str]:
     height = max(len(box) for box in boxes)
     padded = [box + [" " * len(box[0])] * (height - len(box)) for box in boxes]
@@ -116,9 +102,7 @@ def _table(lines: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _flow_table(design: Design) -> list[str]:
-    reasons: dict[str, list[Flow]] = {}
-    for flow in design.flows:
-        reasons.setdefault(flow.reason, []).append(flow)
+    reasons = grouped((flow.reason, flow) for flow in design.flows)
     return _table([_flow_line(design, reason, found) for reason, found in reasons.items()])
 
 
@@ -132,9 +116,7 @@ def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str,
 
 
 def _local_table(design: Design) -> list[str]:
-    found: dict[tuple[str, str], list[str]] = {}
-    for link in (link for link in links(design) if link.here):
-        found.setdefault(_local_words(link), []).append(link.client.host)
+    found = grouped((_local_words(link), link.client.host) for link in links(design) if link.here)
     every = [host.name for host in design.spec.hosts]
     return _table([(*words, hosts_in_words(hosts, every)) for words, hosts in found.items()])
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from holdfast.components.app.environment import variables
-from holdfast.components.app.spec import called, folders, home, options_of
+from holdfast.components.app.spec import AppOptions, called, folders, home
 from holdfast.model.component import Context
 from holdfast.model.fields import seconds
 from holdfast.model.parts import File, Once, Package, Part
@@ -20,7 +20,7 @@ from holdfast.model.terms import LocalSqlTerms
 
 def before_release(context: Context, source: Source, runner: str) -> Iterator[Part]:
     """Yield the part that runs the command of a release, and the files that it needs. No unit reads any of them."""
-    layer, options = context.layer, options_of(context.layer)
+    layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
         return
     migrations, settings = _migrations(context), _settings_file(layer)
@@ -54,7 +54,7 @@ def before_release(context: Context, source: Source, runner: str) -> Iterator[Pa
 def prepared(context: Context) -> Prepared | None:
     """Return how the data tell for which releases their command was run; None when there is no such command."""
     layer = context.layer
-    if not options_of(layer).before_release or layer.name not in context.spec.sources:
+    if not AppOptions.of(layer).before_release or layer.name not in context.spec.sources:
         return None
     data = context.bound(SqlTerms)[0].server.component if _migrations(context) else context.member.component
     return Prepared(data, (_program(layer), _settings_file(layer), "list"), read_prepared)
@@ -89,5 +89,5 @@ def _notes_file(context: Context) -> str:
     """Return where one without a database knows it: among its files, which may be restored, if it has some."""
     # The folders of a container belong to whoever its image says.
     layer = context.layer
-    own = () if options_of(layer).image else folders(context.spec, layer)
+    own = () if AppOptions.of(layer).image else folders(context.spec, layer)
     return f"{next(iter(own), home(layer))}/.released"

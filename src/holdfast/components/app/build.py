@@ -17,7 +17,6 @@ from holdfast.components.app.spec import (
     folders,
     home,
     ids_of,
-    options_of,
     port_of,
     shards,
     state,
@@ -56,7 +55,7 @@ BUILDER = UntrustedUser(User("nobody"))
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers HTTP to the edge; uses the routes on its own host to wherever the data is led now."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     # Of the servers behind the routes only the names and passwords are needed.
     data = (
         Need("local-sql", options.database, scope="here", optional=True),
@@ -86,7 +85,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 
 
 def _untrusted(layer: Layer) -> UntrustedUser:
-    ids = ids_of(layer) if options_of(layer).image else None
+    ids = ids_of(layer) if AppOptions.of(layer).image else None
     return UntrustedUser(user(layer), ("local-sql", "local-cache", "cache-shard"), ids)
 
 
@@ -109,7 +108,7 @@ def account(layer: Layer) -> str:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one application host."""
-    layer, options = context.layer, options_of(context.layer)
+    layer, options = context.layer, AppOptions.of(context.layer)
     content = render(__package__, "app.env.j2", variables=variables(context)) + context.spec.rotation.comment
     web = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
     return (
@@ -148,7 +147,7 @@ def _generated(layer: Layer, variable: str) -> Secret:
 
 def _settings(layer: Layer) -> Iterator[Part]:
     """Yield the user's own files where a package looks for its settings. There may be passwords in them."""
-    for number, (path, own) in enumerate(sorted(options_of(layer).settings.items())):
+    for number, (path, own) in enumerate(sorted(AppOptions.of(layer).settings.items())):
         name = f"{called(layer)}/settings/{number}"
         yield Secret(name, file=own)
         yield File(

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import caches, ids_of, options_of, port_of, shards, source
+from holdfast.components.app.spec import AppOptions, caches, ids_of, port_of, shards, source
 from holdfast.model.fields import shown
 from holdfast.model.folders import shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
@@ -33,8 +33,8 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield folders that would be one and the same, and those that a second site would lack."""
-    found = options_of(layer).shared_files(spec)
-    if spec.sites and set(options_of(layer).files) - set(found):
+    found = AppOptions.of(layer).shared_files(spec)
+    if spec.sites and set(AppOptions.of(layer).files) - set(found):
         yield _at(layer, "files", "only shared files follow to a second site", "add a layer of kind files")
     for folder, name in found.items():
         first = next(each for each in found if found[each] == name)
@@ -45,8 +45,8 @@ def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse applications whose containers would have the same users."""
-    mine = options_of(layer).image and ids_of(layer)
-    others = [each for each in spec.of_kind(layer.kind) if each.name < layer.name and options_of(each).image]
+    mine = AppOptions.of(layer).image and ids_of(layer)
+    others = [each for each in spec.of_kind(layer.kind) if each.name < layer.name and AppOptions.of(each).image]
     message = "the containers of layers {} and {} would have the same users, which follow from their names"
     return tuple(
         Problem(("layers", layer.name), message.format(each.name, layer.name), "take another name", on_key=True)
@@ -56,7 +56,7 @@ def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     if options.package and source(layer):
         also = "source" if options.source else "image"
         return (_at(layer, "package", f"both {also} and package are given", "give one of them"),)
@@ -86,7 +86,7 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _image(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     if folder := next(iter(shared(spec, layer)), ""):
         hint = "keep uploads in the database or an object storage, or run the application without a container"
         yield _at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
@@ -107,7 +107,7 @@ def _port(layer: Layer) -> tuple[Problem, ...]:
 
 def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield variables that would get two values."""
-    options, given = options_of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
+    options, given = AppOptions.of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
     for name in options.environment:
         if name in given:
             where = ("layers", layer.name, "environment", name)
@@ -120,7 +120,7 @@ def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    known, chosen = [each.name for each in spec.of_kind("database")], options_of(layer).database
+    known, chosen = [each.name for each in spec.of_kind("database")], AppOptions.of(layer).database
     names = " or ".join(known)
     if chosen and chosen not in known:
         hint = f"write {names}" if known else "add one under layers, or remove this"
@@ -132,7 +132,7 @@ def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 def _cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
     known = sorted({each.written for each in spec.of_kind("cache")})
-    chosen = options_of(layer).cache
+    chosen = AppOptions.of(layer).cache
     if chosen and chosen not in (*known, NO_CACHE):
         hint = f"write {' or '.join(known)}" if known else "add one under layers, or remove this"
         yield _at(layer, "cache", f"there is no cache {shown(chosen)}", hint)
@@ -140,12 +140,12 @@ def _cache(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 def _domains(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield what keeps visitors from being led to one application and no other."""
-    options, others = options_of(layer), [each for each in spec.of_kind("app") if each != layer]
+    options, others = AppOptions.of(layer), [each for each in spec.of_kind("app") if each != layer]
     if not options.domains and (others or options.path):
         why = "with several applications their names tell them apart" if others else "a path is one below a domain"
         message = f"layer {layer.name} has no domains: {why}"
         yield Problem(("layers", layer.name), message, f"for example domains: [{layer.name}.example.org]")
-    taken = {(name, options_of(each).path): each.name for each in others for name in options_of(each).domains}
+    taken = {(name, AppOptions.of(each).path): each.name for each in others for name in AppOptions.of(each).domains}
     for name in options.domains:
         owner = taken.get((name, options.path), "")
         if owner:

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Callable, Iterator
 
 from holdfast.components.app.environment import AUTHORITY, variables
-from holdfast.components.app.spec import IDS, REGISTRY_PASSWORD, AppOptions, home, ids_of, options_of, state
+from holdfast.components.app.spec import IDS, REGISTRY_PASSWORD, AppOptions, home, ids_of, state
 from holdfast.model.component import Context
 from holdfast.model.parts import File
 from holdfast.model.quoting import sh
@@ -28,7 +28,7 @@ _LOADED = "sed -n 's/^Loaded image[^:]*: //p'"
 
 def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
     """Return how the image of an application is got. Raises ValueError when its directory lacks the file for that."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     if options.source and not options.image.endswith(ARCHIVES) and not read(options.image):
         raise ValueError(f"it has no {options.image}")
     # Layers stay as they are: those that a server has already need not be sent again.
@@ -49,7 +49,7 @@ def _login(options: AppOptions) -> Iterator[str]:
 
 def _get(layer: Layer) -> str:
     """Return the command that gets an image and gives it our name."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     image = sh(options.image)
     if not options.source:
         return f"podman pull --quiet {image} && podman tag {image} {_NAME}"

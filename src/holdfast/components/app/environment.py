@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from holdfast.components.app.spec import REGISTRY_PASSWORD, caches, called, options_of, port_of, shards
+from holdfast.components.app.spec import REGISTRY_PASSWORD, AppOptions, caches, called, port_of, shards
 from holdfast.model.component import Context
 from holdfast.model.parts import given, literal, value
 from holdfast.model.quoting import systemd_value
@@ -27,7 +27,7 @@ def variables(context: Context) -> dict[str, str]:
         **_caches(context),
         **{name: _servers(context, layer) for name, layer in shards(context.spec, context.layer).items()},
     }
-    options = options_of(context.layer)
+    options = AppOptions.of(context.layer)
     own = {name: literal(text) for name, text in options.environment.items()}
     own |= {name: value(secret(context.layer, name)) for name in options.secrets}
     # An engine may have further words for its address; where the user has given one of them, that holds.

@@ -1,6 +1,6 @@
 """What only an application can suffer here: no memory left."""
 
-from holdfast.components.app.spec import called, options_of, unit
+from holdfast.components.app.spec import AppOptions, called, unit
 from holdfast.components.injections import on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
@@ -31,7 +31,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     """Return the faults of an application."""
     hosts = {context.host.name for context in contexts}
     layer = contexts[0].layer
-    if options_of(layer).image or options_of(layer).php:
+    if AppOptions.of(layer).image or AppOptions.of(layer).php:
         # Its process belongs to podman, which has limits of its own; or has others beside it, which would get more.
         return ()
     return (

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 
 from holdfast.components.app.environment import AUTHORITY, cache
-from holdfast.components.app.spec import HEALTH, caches, called, home, options_of, port_of, state, unit
+from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.parts import Effect, File, Package, Part, value
@@ -37,7 +37,7 @@ def php_command(layer: Layer) -> str:
 
 def php_parts(context: Context) -> Iterator[Part]:
     """Yield the settings of the web server and of PHP, and the program that runs both."""
-    layer, options = context.layer, options_of(context.layer)
+    layer, options = context.layer, AppOptions.of(context.layer)
     if not options.php:
         return
     release, entry = f"{home(layer)}/current", context.spec.entry
@@ -70,7 +70,7 @@ def php_parts(context: Context) -> Iterator[Part]:
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
     """Return the folders with files of a PHP site's own, and where in its release, or package, it finds each."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     if not options.php:
         return ()
     whole = options.php if options.package else release

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from holdfast.components.app.readings import read_health, read_page, read_single, read_workers
-from holdfast.components.app.spec import HEALTH, asked_as, options_of, port_of, unit
+from holdfast.components.app.spec import HEALTH, AppOptions, asked_as, port_of, unit
 from holdfast.components.app.workers import everywhere, guard, guard_program, settings_file, single
 from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe, Reading
@@ -13,7 +13,7 @@ from holdfast.model.spec import Layer
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Ask the health path. Where PHP itself answers that, the first page, too: a release may have broken it."""
-    options = options_of(context.layer)
+    options = AppOptions.of(context.layer)
     health = _request(context, "health", options.health, read_health)
     pages = (
         (_request(context, "page", f"{options.path}/", read_page),)

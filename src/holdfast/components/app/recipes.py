@@ -9,7 +9,7 @@ from typing import Any
 
 from holdfast.components.app.containers import container_recipe
 from holdfast.components.app.php import EXTENSIONS
-from holdfast.components.app.spec import home, options_of
+from holdfast.components.app.spec import AppOptions, home
 from holdfast.model.recipe import Recipe
 from holdfast.model.spec import Layer
 
@@ -28,7 +28,7 @@ def recipe(layer: Layer, read: Read) -> Recipe | None:
 
     Raises ValueError for a file that cannot be understood; its message begins with the file's name.
     """
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     if options.image:
         return container_recipe(layer, read)
     found = [each for each in (_python(read), _node(read), _composer(read)) if each] if options.install else []

@@ -2,22 +2,28 @@
 
 from typing import Annotated
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import Field
 
-from holdfast.model.fields import Command, PackageName, ShellCommand, SiteFolder, Text, UrlPath, Variable, matching
+from holdfast.model.fields import (
+    Command,
+    PackageName,
+    Section,
+    ShellCommand,
+    SiteFolder,
+    Text,
+    UrlPath,
+    Variable,
+    matching,
+)
 from holdfast.model.folders import shared
 from holdfast.model.spec import Host, Layer, ShardedOptions, SiteOptions, Spec
 
 PathPrefix = Annotated[
-    str,
-    AfterValidator(matching(r"(/(?!\.{1,2}(/|$))[A-Za-z0-9._~-]+)+", "a path such as /wiki, without a / at its end")),
+    str, matching(r"(/(?!\.{1,2}(/|$))[A-Za-z0-9._~-]+)+", "a path such as /wiki, without a / at its end")
 ]
 
 SettingsFile = Annotated[
-    str,
-    AfterValidator(
-        matching(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden ones")
-    ),
+    str, matching(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden ones")
 ]
 
 # The path that says how an application is, unless it has another one.
@@ -34,28 +40,17 @@ FIRST_PORT, PORTS = 8100, 900
 FIRST_ID, IDS, RANGES = 0x70000000, 0x10000, 4095
 
 
-WorkerName = Annotated[
-    str, AfterValidator(matching("[a-z][a-z0-9-]{0,30}", "a name of small letters, digits and '-'"))
-]
+WorkerName = Annotated[str, matching("[a-z][a-z0-9-]{0,30}", "a name of small letters, digits and '-'")]
 ImageName = Annotated[
-    str,
-    AfterValidator(
-        matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or a file of the source by which it is made")
-    ),
+    str, matching(r"([A-Za-z0-9][A-Za-z0-9._/:@-]*)?", "an image, or a file of the source by which it is made")
 ]
-RegistryLogin = Annotated[
-    str, AfterValidator(matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org"))
-]
-Calendar = Annotated[
-    str, AfterValidator(matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00"))
-]
-Duration = Annotated[str, AfterValidator(matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h"))]
+RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
+Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
+Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h")]
 
 
-class Worker(BaseModel):
+class Worker(Section):
     """A program that runs beside the web server: it works off a queue, for instance."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     command: Command = Field(
         min_length=1,
@@ -70,10 +65,8 @@ class Worker(BaseModel):
     )
 
 
-class Job(BaseModel):
+class Job(Section):
     """A program that runs at certain times, on one host."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     command: Command = Field(
         min_length=1,
@@ -182,11 +175,6 @@ class AppOptions(SiteOptions):
         return bool(self.workers)
 
 
-def options_of(layer: Layer) -> AppOptions:
-    """Return the options of the layer that this engine serves."""
-    return layer.options if isinstance(layer.options, AppOptions) else AppOptions()
-
-
 def called(layer: Layer) -> str:
     """Return how unit, user and folders of an application are called: app, or app-NAME after a name of its own."""
     return "app" if layer.name == "app" else f"app-{layer.name}"
@@ -219,14 +207,14 @@ def directory(layer: Layer) -> str:
 
 def folders(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the directories on each host's own disk with files that are to be kept."""
-    own = (each for each in options_of(layer).files if each not in shared(spec, layer))
+    own = (each for each in AppOptions.of(layer).files if each not in shared(spec, layer))
     return tuple(state(layer) if each == "." else f"{state(layer)}/{each}" for each in own)
 
 
 def port_of(layer: Layer) -> int:
     """Return the port that an application listens on. No other layer that comes or goes changes it."""
     own = 8000 if layer.name == "app" else FIRST_PORT + layer.number_below(PORTS)
-    return options_of(layer).port or own
+    return AppOptions.of(layer).port or own
 
 
 def ids_of(layer: Layer) -> tuple[int, int]:
@@ -237,13 +225,13 @@ def ids_of(layer: Layer) -> tuple[int, int]:
 
 def asked_as(spec: Spec, layer: Layer, host: Host) -> str:
     """Return the ``Host`` of a health check: that of a visitor, as far as the file tells. Some refuse others."""
-    return next(iter(options_of(layer).domains), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
+    return next(iter(AppOptions.of(layer).domains), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
 
 
 def shards(spec: Spec, site: Layer) -> dict[str, str]:
     """Return the variables that name all servers of a cache that shares its data out, and the layer of each."""
     sharded = (layer.name for layer in spec.of_kind("cache") if isinstance(layer.options, ShardedOptions))
-    found = (name for name in sharded if options_of(site).uses(name))
+    found = (name for name in sharded if AppOptions.of(site).uses(name))
     return {f"{name.upper().replace('-', '_')}_SERVERS": name for name in found}
 
 
@@ -256,10 +244,10 @@ def caches(spec: Spec, layer: Layer) -> dict[str, str]:
 
 def source(layer: Layer) -> str:
     """Return the directory of the application, or where its image is; "" when a package brings it."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     return options.source or (f"docker://{options.image}" if options.image else "")
 
 
 def files(layer: Layer) -> dict[str, str]:
     """Return the user's own files that become settings, by their options."""
-    return {f"settings.{path}": own for path, own in options_of(layer).settings.items()}
+    return {f"settings.{path}": own for path, own in AppOptions.of(layer).settings.items()}

@@ -6,12 +6,12 @@ from holdfast.components.app.containers import IMAGE_CHECK, container_command, c
 from holdfast.components.app.php import mounts
 from holdfast.components.app.recipes import INSTALLED
 from holdfast.components.app.spec import (
+    AppOptions,
     called,
     directory,
     environment_file,
     folders,
     home,
-    options_of,
     port_of,
     state,
 )
@@ -33,7 +33,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
     """Return the unit of a program of the application; ``words``: what differs from that of its web server."""
     layer, source = context.layer, context.spec.sources.get(context.layer.name)
     installs = source is not None and contents(source.digest)[1]
-    container = name.removesuffix(".service") if options_of(layer).image else ""
+    container = name.removesuffix(".service") if AppOptions.of(layer).image else ""
     command = container_command(context, container, command) if container else command
     if context.spec.sites and "owner" in words:
         # Web servers run at both sites, and get requests at one. Workers and jobs would act by themselves.
@@ -80,7 +80,7 @@ def run_file(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
     words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
-    if options_of(layer).image:
+    if AppOptions.of(layer).image:
         options = " ".join(container_options(context))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}

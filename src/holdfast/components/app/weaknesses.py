@@ -1,6 +1,6 @@
 """Weaknesses of an application that its options show before it runs."""
 
-from holdfast.components.app.spec import options_of
+from holdfast.components.app.spec import AppOptions
 from holdfast.model.component import Context
 from holdfast.model.fields import shell_sign, shown
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
@@ -14,7 +14,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: any one serves, but files that are not shared go with their host."""
-    options = options_of(context.layer)
+    options = AppOptions.of(context.layer)
     if not loss.left:
         return Outage(LASTING, "no application answers")
     if len(loss.left) < len(context.peers) and len(options.shared_files(context.spec)) < len(options.files):
@@ -24,7 +24,7 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 def _moving(layer: Layer) -> tuple[Finding, ...]:
     """An image is fetched once for each name: by another name, another one."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     name, _, version = options.image.rpartition("/")[2].partition(":")
     if options.source or not name or "@" in name or version not in ("", "latest"):
         return ()
@@ -33,7 +33,7 @@ def _moving(layer: Layer) -> tuple[Finding, ...]:
 
 
 def _unread(layer: Layer) -> tuple[Finding, ...]:
-    sign = shell_sign(options_of(layer).command)
+    sign = shell_sign(AppOptions.of(layer).command)
     if not sign:
         return ()
     what = f"no shell runs the command: the program gets {shown(sign)} as it stands there"
@@ -41,7 +41,7 @@ def _unread(layer: Layer) -> tuple[Finding, ...]:
 
 
 def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    if not options_of(layer).files or spec.of_kind("backup"):
+    if not AppOptions.of(layer).files or spec.of_kind("backup"):
         return ()
     return (Finding("nobody saves these files", f"layers.{layer.name}.files", "add backup: {} under layers"),)
 

@@ -6,7 +6,7 @@ What runs once in the cluster hangs on one target, which the guard of one host s
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import Job, Worker, called, options_of, unit
+from holdfast.components.app.spec import AppOptions, Job, Worker, called, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import seconds
@@ -26,18 +26,18 @@ PAUSE_MAX = "1min"
 
 def single(layer: Layer) -> tuple[dict[str, Worker], dict[str, Job]]:
     """Return what runs on one host at a time."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     return {name: each for name, each in options.workers.items() if each.single}, options.schedule
 
 
 def needs(layer: Layer) -> tuple[Need, ...]:
     """Return what the guards need to agree which of them it is."""
-    return (Need("dcs"),) if options_of(layer).needs_dcs else ()
+    return (Need("dcs"),) if AppOptions.of(layer).needs_dcs else ()
 
 
 def everywhere(layer: Layer) -> dict[str, Worker]:
     """Return the workers of every host, by their units."""
-    options = options_of(layer)
+    options = AppOptions.of(layer)
     return {service(layer, "worker", name): each for name, each in options.workers.items() if not each.single}
 
 
@@ -68,7 +68,7 @@ def settings_file(layer: Layer) -> str:
 
 def restart_s(layer: Layer) -> float:
     """Return how long a restart of the application may take: it ends when all that runs beside it has ended."""
-    return RESTART_S + max((seconds(each.stop_within) for each in options_of(layer).workers.values()), default=0)
+    return RESTART_S + max((seconds(each.stop_within) for each in AppOptions.of(layer).workers.values()), default=0)
 
 
 def worker_parts(context: Context) -> Iterator[Part]:

@@ -40,7 +40,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 def page_of(layer: Layer) -> Page:
     """Return the options of the page."""
-    return layer.options.page if isinstance(layer.options, MonitoringOptions) else Page()
+    return MonitoringOptions.of(layer).page
 
 
 def password(user: str) -> str:
@@ -88,8 +88,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _own(name: str, content: str) -> File:
-    path = f"{FOLDER}/{name}"
-    return File(path, content, NAME, NAME, 0o600, unit=SOCKET, effect=Effect.RESTART, sensitive=True)
+    return File.private(f"{FOLDER}/{name}", content, NAME, SOCKET, Effect.RESTART)
 
 
 def _restarting(path: str, content: str) -> File:

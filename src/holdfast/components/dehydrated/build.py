@@ -22,7 +22,7 @@ PORT = 7904
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return every edge host when the file has a mail address for the authority: each gets its own certificate."""
-    return layer.hosts if isinstance(layer.options, EntryOptions) and layer.options.acme else ()
+    return layer.hosts if EntryOptions.of(layer).acme else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -34,8 +34,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    options = context.layer.options
-    assert isinstance(options, EntryOptions)
+    options = EntryOptions.of(context.layer)
     terms = context.bound(EntryTerms)[0].offer.terms
     config = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
     renew = render(

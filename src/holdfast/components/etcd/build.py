@@ -52,14 +52,7 @@ def _certificates(host: str) -> tuple[Part, ...]:
     return (
         File(f"{TLS}/ca.crt", value("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),
         File(f"{TLS}/host.crt", value(f"pki/dcs/{host}.crt"), owner="etcd", group="etcd"),
-        File(
-            f"{TLS}/host.key",
-            value(f"pki/dcs/{host}.key"),
-            owner="etcd",
-            group="etcd",
-            mode=0o600,
-            sensitive=True,
-        ),
+        File.private(f"{TLS}/host.key", value(f"pki/dcs/{host}.key"), "etcd"),
     )
 
 

@@ -1,19 +1,24 @@
 """Where members sit, and what is wrong or weak about that."""
 
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from holdfast.model.component import Context
+from holdfast.model.grouping import grouped
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Host, Layer, Problem, Spec
+from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 _SMALL, _LARGE = 3, 5
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the hosts of the layer; when the file has no such layer, hosts derived from those that need it."""
-    hosts = sorted({host for each in _wanting(spec) for host in each.hosts})
-    return layer.hosts or tuple(sorted(_derive(spec, tuple(map(spec.host, hosts)))))
+    if layer.hosts:
+        return layer.hosts
+    data = sorted({host for each in _wanting(spec) for host in each.hosts})
+    if len(data) == 2:
+        # A third member breaks ties.
+        return spec.spread(data, (host.name for host in spec.hosts), _SMALL)
+    return _in_turns(spec, data, _SMALL if len(data) == _SMALL + 1 else _LARGE)
 
 
 def _wanting(spec: Spec) -> tuple[Layer, ...]:
@@ -22,65 +27,40 @@ def _wanting(spec: Spec) -> tuple[Layer, ...]:
     return tuple(layer for layer in found if layer.kind == "database") or found
 
 
-def _derive(spec: Spec, data: tuple[Host, ...]) -> Iterable[str]:
-    if len(data) == 2:
-        return _names((*data, *_third(spec, data)))
-    if len(data) == _SMALL + 1:
-        return _names(_spread(data, _SMALL))
-    return _names(_spread(data, _LARGE))
+def _in_turns(spec: Spec, hosts: Iterable[str], count: int) -> tuple[str, ...]:
+    """Return so many hosts, sorted, taking one of each zone before a second of any."""
+    zones = grouped((spec.host(name).zone, name) for name in hosts)
+    ranked = sorted(each for own in zones.values() for each in enumerate(own))
+    return tuple(sorted(name for _, name in ranked[:count]))
 
 
-def _names(hosts: Iterable[Host]) -> Iterable[str]:
-    return (host.name for host in hosts)
-
-
-def _third(spec: Spec, data: tuple[Host, ...]) -> tuple[Host, ...]:
-    """Return the best host for a tie-breaking member: not a data host, in a zone of its own when there is one."""
-    zones = {host.zone for host in data}
-    others = [host for host in spec.hosts if host not in data]
-    return tuple(sorted(others, key=lambda host: (host.zone in zones, host.name))[:1])
-
-
-def _spread(hosts: Iterable[Host], count: int) -> list[Host]:
-    """Return so many hosts, taking one of each zone before a second of any."""
-    seen: Counter[str] = Counter()
-    ranked: list[tuple[int, str, Host]] = []
-    for host in sorted(hosts, key=lambda each: each.name):
-        ranked.append((seen[host.zone], host.name, host))
-        seen[host.zone] += 1
-    return [host for _, _, host in sorted(ranked, key=lambda each: each[:2])[:count]]
-
-
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse an even number of members: one failure then costs as much as with one member fewer, or everything."""
     members = place(spec, layer)
     if len(members) % 2:
-        return ()
-    # Hosts that follow from another layer are to be changed there.
-    home = layer if layer.hosts else _wanting(spec)[0]
-    return (_even(members, home.name, declared=bool(layer.hosts)),)
-
-
-def _even(members: tuple[str, ...], layer: str, declared: bool) -> Problem:
+        return
     names = ", ".join(members)
     message = f"{len(members)} dcs members ({names}) survive no more failures than {len(members) - 1}"
     if len(members) == 2:
         message = f"two dcs members have no quorum when either of {names} dies"
-    if declared:
-        return Problem(("layers", layer, "hosts"), message, "use 1, 3 or 5 hosts")
-    hint = "add a third host (a small one will do) to break ties, or list 1, 3 or 5 under layers.dcs.hosts"
-    return Problem(("layers", layer, "hosts"), message, hint)
+    if layer.hosts:
+        yield Problem(("layers", layer.name, "hosts"), message, "use 1, 3 or 5 hosts")
+    else:
+        # Hosts that follow from another layer are to be changed there.
+        hint = "add a third host (a small one will do) to break ties, or list 1, 3 or 5 under layers.dcs.hosts"
+        yield Problem(("layers", _wanting(spec)[0].name, "hosts"), message, hint)
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name a single member, and a zone that takes the majority with it."""
     members = place(spec, layer)
     if len(members) == 1:
-        return (_alone(spec, members[0]),)
-    zones: dict[str, list[str]] = {}
-    for name in members:
-        zones.setdefault(spec.host(name).zone, []).append(name)
-    return tuple(_crowded(zone, names) for zone, names in sorted(zones.items()) if len(names) > len(members) // 2)
+        what = f"etcd has one member ({members[0]}): losing it ends every automatic failover of {_led(spec)}"
+        yield Finding(what, members[0], "give the database three hosts, or list three hosts under layers.dcs.hosts")
+    elif crowded := spec.majority_zone(members):
+        zone, names = crowded
+        what = f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum"
+        yield Finding(what, zone, "spread the dcs members over three zones, so that no zone holds a majority")
 
 
 def outage(context: Context, loss: Loss) -> Outage:
@@ -93,19 +73,3 @@ def outage(context: Context, loss: Loss) -> Outage:
 def _led(spec: Spec) -> str:
     """Return what stays where it is without a dcs."""
     return "the database" if any(layer.kind == "database" for layer in _wanting(spec)) else "single workers and jobs"
-
-
-def _alone(spec: Spec, host: str) -> Finding:
-    return Finding(
-        what=f"etcd has one member ({host}): losing it ends every automatic failover of {_led(spec)}",
-        where=host,
-        remedy="give the database three hosts, or list three hosts under layers.dcs.hosts",
-    )
-
-
-def _crowded(zone: str, names: list[str]) -> Finding:
-    return Finding(
-        what=f"{' and '.join(names)} share zone {zone}: losing it loses the etcd quorum",
-        where=zone,
-        remedy="spread the dcs members over three zones, so that no zone holds a majority",
-    )

@@ -27,7 +27,7 @@ from holdfast.model.component import Context
 from holdfast.model.parts import File, Part, Step, running_unit
 from holdfast.model.probes import Output
 from holdfast.model.site_state import STANDBY
-from holdfast.model.storage import backup_options
+from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task
 from holdfast.model.templates import render
 from holdfast.model.terms import StoreTerms
@@ -45,7 +45,7 @@ def archive_units(context: Context) -> Iterable[Part]:
     for unit, verb in ((ARCHIVE_UNIT, "upkeep"), (BACKUP_UNIT, "due"), (PROOF_UNIT, "prove")):
         program = tool("restore_test", "weekly") if unit == PROOF_UNIT else tool("archive", verb)
         yield File(f"{UNITS}/{unit}", render(__package__, "archive.service.j2", program=program, verb=verb))
-    schedule = backup_options(context.spec.of_kind("backup")[0]).schedule
+    schedule = BackupOptions.of(context.spec.of_kind("backup")[0]).schedule
     when = restore_test_calendar(schedule, [peer.name for peer in context.peers], context.host.name)
     for timer in (ARCHIVE_TIMER, PROOF_TIMER):
         text = render(__package__, "archive.timer.j2", when=when if timer == PROOF_TIMER else "")

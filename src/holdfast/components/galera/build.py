@@ -35,7 +35,7 @@ from holdfast.components.galera.names import (
 from holdfast.components.galera.offers import sql
 from holdfast.components.galera.settings import parameters
 from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of, site_parts
-from holdfast.components.galera.spec import is_arbitrator, options_of
+from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
 from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.monitoring import MetricsTerms
@@ -57,7 +57,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.programs import LIBRARY, digest, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.storage import backup_options
+from holdfast.model.storage import BackupOptions
 from holdfast.model.task import Task, leaves
 from holdfast.model.templates import program, render, submodules
 
@@ -72,12 +72,12 @@ VERIFY = ("/usr/sbin/mariadbd", f"--user={USER}", "--verbose", "--help")
 
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """A member offers ``sql``, and talks to its peers over four ports; an arbitrator needs only one of them."""
-    if host.name == options_of(layer).arbitrator:
+    if host.name == GaleraOptions.of(layer).arbitrator:
         return Declaration(peers=(Peer(GROUP_PORT, "replication"),), identities=("sql",))
     alerts = at_two_sites(ALERTS[:1]) + ALERTS[1:] if spec.sites else ALERTS
     return Declaration(
         offers=(
-            Offer(sql(options_of(layer)), PORT),
+            Offer(sql(GaleraOptions.of(layer)), PORT),
             Offer(MetricsTerms(alerts, charts=CHARTS, limits=LIMITS, to_all=True), STATUS_PORT),
         ),
         peers=(
@@ -137,7 +137,7 @@ def _arbitrator(context: Context, tools: Iterable[Part], version: str) -> tuple[
 
 def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part, ...]:
     passwords = {name: context.spec.rotation.accepted(secret(name)) for name in accounts(context)}
-    at_start, at_once = parameters(options_of(context.layer))
+    at_start, at_once = parameters(GaleraOptions.of(context.layer))
     return (
         *(Package(name, UNIT) for name in ("mariadb-server", "galera-4")),
         *(Package(name) for name in ("mariadb-backup", "mariadb-client", "socat", "iproute2", "curl")),
@@ -148,7 +148,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         *tools,
         Directory(SST_PROGRAMS),
         File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2"), mode=0o755),
-        _private(ACCOUNTS, json.dumps(passwords) + "\n"),
+        File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
         File(
             PARAMETERS,
@@ -195,19 +195,18 @@ def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
     ):
         yield Directory(folder, owner=USER, group=USER, mode=0o700)
         # Only a restart is sure to make the group forget a CA.
-        yield _private(f"{folder}/ca.crt", value(authority), unit, effect if folder == TLS else Effect.RESTART)
+        yield File.private(
+            f"{folder}/ca.crt", value(authority), USER, unit, effect if folder == TLS else Effect.RESTART
+        )
         # MariaDB's own tools refuse a chain that ends before its root, as that of a renewed certificate does.
-        yield _private(f"{folder}/host.crt", value(f"{own}.crt") + value(authority), unit, effect)
-        yield _private(f"{folder}/host.key", value(f"{own}.key"), unit, effect)
-
-
-def _private(path: str, content: str, unit: str = "", effect: Effect = Effect.NONE) -> File:
-    return File(path, content, USER, USER, 0o600, unit, effect, sensitive=True)
+        yield File.private(f"{folder}/host.crt", value(f"{own}.crt") + value(authority), USER, unit, effect)
+        yield File.private(f"{folder}/host.key", value(f"{own}.key"), USER, unit, effect)
 
 
 def _servers(context: Context) -> dict[str, str]:
     """Return name → address of the members that keep data."""
-    return {peer.name: peer.address for peer in context.peers if peer.name != options_of(context.layer).arbitrator}
+    arbitrator = GaleraOptions.of(context.layer).arbitrator
+    return {peer.name: peer.address for peer in context.peers if peer.name != arbitrator}
 
 
 def _group_options(host: Host) -> str:
@@ -234,7 +233,7 @@ def _group_options(host: Host) -> str:
 def _facts(context: Context) -> str:
     """Return what the programs must know of a member: `service/facts.py` says what each word means."""
     store = store_of(context)
-    options = backup_options(next(iter(context.spec.of_kind("backup")), context.layer))
+    options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
         "members": _servers(context),

@@ -1,6 +1,6 @@
 """What MariaDB with Galera guarantees, and what it cannot do."""
 
-from holdfast.components.galera.spec import FAILOVER_S, options_of
+from holdfast.components.galera.spec import FAILOVER_S, GaleraOptions
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Layer, Spec
@@ -20,7 +20,7 @@ LACKS = {
 
 def guarantees(_spec: Spec, layer: Layer) -> Guarantees:
     """Return who takes writes, and the limits that an owner must know."""
-    options = options_of(layer)
+    options = GaleraOptions.of(layer)
     writers = "One server takes all writes" if options.writers == "one" else "Every server with data takes writes"
     votes = f" Server {options.arbitrator} only votes and keeps no data." if options.arbitrator else ""
     replication = Note(

@@ -52,38 +52,32 @@ class GaleraOptions(Options):
         return self.buffer_pool[:-2] + _UNITS[self.buffer_pool[-2:]]
 
 
-def options_of(layer: Layer) -> GaleraOptions:
-    """Return the options of the layer that this engine serves."""
-    return layer.options if isinstance(layer.options, GaleraOptions) else GaleraOptions()
-
-
 def is_arbitrator(context: Context) -> bool:
     """Tell whether a member only votes."""
-    return context.host.name == options_of(context.layer).arbitrator
+    return context.host.name == GaleraOptions.of(context.layer).arbitrator
 
 
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse two hosts, which cannot tell who is cut off, a misplaced arbitrator, and wrong parameters."""
     hosts, path = len(layer.hosts), ("layers", layer.name)
-    found = []
     if hosts == LEAST_HOSTS - 1:
         message = "with two hosts the database stops when either of them dies: the other one has no majority"
-        found.append(Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator"))
-    arbitrator = options_of(layer).arbitrator
+        yield Problem((*path, "hosts"), message, "give it three hosts; one may be its arbitrator")
+    arbitrator = GaleraOptions.of(layer).arbitrator
     if arbitrator and spec.sites:
-        found.append(Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove it"))
+        yield Problem((*path, "arbitrator"), "with two sites every member must keep data", "remove it")
     elif arbitrator and arbitrator not in layer.hosts:
         message = f"{arbitrator} is no host of {layer.name}"
-        found.append(Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}"))
+        yield Problem((*path, "arbitrator"), message, f"name one of {', '.join(layer.hosts)}")
     elif arbitrator and hosts == 1:
         message = "an arbitrator keeps no data, and there is no other host"
-        found.append(Problem((*path, "arbitrator"), message, "give the layer three hosts"))
-    return (*found, *_parameters(layer))
+        yield Problem((*path, "arbitrator"), message, "give the layer three hosts")
+    yield from _parameters(layer)
 
 
 def _parameters(layer: Layer) -> Iterator[Problem]:
     earlier: set[str] = set()
-    for name, value in options_of(layer).parameters.items():
+    for name, value in GaleraOptions.of(layer).parameters.items():
         wrong = fault_of(name, value)
         if plain(name) in earlier:
             wrong = Wrong(f"{name} is given twice: MariaDB minds no capitals", "remove one", on_key=True)

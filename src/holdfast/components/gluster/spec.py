@@ -25,12 +25,12 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
     if len(layer.hosts) > COPIES:
-        message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
-        hint = f"name three: hosts: [{', '.join(_apart(spec, layer))}]. Applications on all others use it, too"
+        three = ", ".join(spec.spread((), layer.hosts, COPIES))
+        hint = f"name three: hosts: [{three}]. Applications on all others use it, too"
         yield Problem(("layers", layer.name), message, hint)
     elif layer.hosts and len(layer.hosts) < COPIES and not (spec.sites and len(spec.hosts) == 1):
-        message = f"three hosts keep the files of {layer.name}, and it has {len(layer.hosts)}"
         yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
 
 
@@ -47,25 +47,12 @@ def _users(spec: Spec, layer: Layer) -> Iterator[Problem]:
                 yield Problem(("layers", site.name), message, hint, on_key=True)
 
 
-def _apart(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return three hosts of a layer, in as many zones as possible."""
-    chosen: list[str] = []
-    while len(chosen) < COPIES:
-        used = {spec.host(name).zone for name in chosen}
-        others = (name for name in layer.hosts if name not in chosen)
-        chosen.append(min(others, key=lambda name: (spec.host(name).zone in used, name)))
-    return tuple(sorted(chosen))
-
-
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what the loss of a zone would cost."""
-    zones = [spec.host(name).zone for name in layer.hosts]
-    shared = next((zone for zone in zones if zones.count(zone) >= MAJORITY), "")
-    if not shared:
-        return ()
-    where = ", ".join(name for name in layer.hosts if spec.host(name).zone == shared)
-    what = f"{where} share zone {shared}: without it no file of {layer.name} can be read or written"
-    return (Finding(what, where, "keep the files in three zones"),)
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Name a zone that takes the majority with it."""
+    if crowded := spec.majority_zone(layer.hosts):
+        zone, where = crowded[0], ", ".join(crowded[1])
+        what = f"{where} share zone {zone}: without it no file of {layer.name} can be read or written"
+        yield Finding(what, where, "keep the files in three zones")
 
 
 def outage(context: Context, loss: Loss) -> Outage:

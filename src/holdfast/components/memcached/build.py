@@ -17,7 +17,7 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server. It reads its settings at its start only."""
-    options = context.options if isinstance(context.options, MemcachedOptions) else MemcachedOptions()
+    options = MemcachedOptions.of(context.layer)
     settings = render(__package__, "memcached.conf.j2", host=context.host, port=PORT, megabytes=options.megabytes)
     drop_in = render(__package__, "memcached.service.j2")
     return (

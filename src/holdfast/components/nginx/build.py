@@ -4,7 +4,7 @@ import re
 from dataclasses import asdict
 
 from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
-from holdfast.components.nginx.spec import NginxOptions, names_of, options_of
+from holdfast.components.nginx.spec import NginxOptions, names_of
 from holdfast.model.component import Context, Declaration, Drain, Need, Offer
 from holdfast.model.parts import (
     Certificate,
@@ -72,7 +72,7 @@ def drain_host(_context: Context) -> Drain:
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
-    options = options_of(context.layer)
+    options = NginxOptions.of(context.layer)
     reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
     return (
         Package("nginx"),
@@ -170,7 +170,7 @@ def _reloading(path: str, content: str, mode: int = 0o644) -> File:
 
 
 def _certificate(context: Context) -> tuple[Part, ...]:
-    options = options_of(context.layer)
+    options = NginxOptions.of(context.layer)
     declared = _users_own(options) if options.certificate else (_cluster_made(context),)
     name = "edge/own" if options.certificate else "pki/edge"
     return (

@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 from datetime import datetime
 
-from holdfast.components.nginx.spec import names_of, options_of
+from holdfast.components.nginx.spec import NginxOptions, names_of
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 
 def files(layer: Layer) -> Mapping[str, str]:
     """Return the options that name a file of the user, with its path."""
-    options = options_of(layer)
+    options = NginxOptions.of(layer)
     own = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
     return own | ({"announce.key": options.announce.key} if options.announce and options.announce.key else {})
 

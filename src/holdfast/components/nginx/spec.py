@@ -73,14 +73,9 @@ class NginxOptions(EntryOptions):
         return bool(self.trusted_proxies)
 
 
-def options_of(layer: Layer) -> NginxOptions:
-    """Return the options of the layer that this engine serves."""
-    return layer.options if isinstance(layer.options, NginxOptions) else NginxOptions()
-
-
 def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the names that a certificate must have, as far as the file tells."""
-    own = options_of(layer).server_name
+    own = NginxOptions.of(layer).server_name
     return tuple(dict.fromkeys((*((own,) if own != "_" else ()), *spec.domains)))
 
 
@@ -90,12 +85,12 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    vip = options_of(layer).vip
+    vip = NginxOptions.of(layer).vip
     if vip is None:
         return ()
     path = ("layers", layer.name, "vip")
     address = IPv4Address(vip)
-    if address not in spec.network and not options_of(layer).moved_by_provider:
+    if address not in spec.network and not NginxOptions.of(layer).moved_by_provider:
         return (Problem(path, f"vip {vip} lies outside the network {spec.network}", "take an unused one of it"),)
     if address in (spec.network.network_address, spec.network.broadcast_address):
         return (Problem(path, f"vip {vip} is the network's own or broadcast address", "take an unused one"),)
@@ -104,26 +99,34 @@ def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     return (Problem(path, message, "the floating address must be one that no host owns"),) if owner else ()
 
 
-def _certificate(layer: Layer) -> tuple[Problem, ...]:
-    options = options_of(layer)
+def _certificate(layer: Layer) -> Iterator[Problem]:
+    options, path = NginxOptions.of(layer), ("layers", layer.name)
     if options.certificate and options.acme:
-        message = "a certificate of your own and acme are both given"
-        return (Problem(("layers", layer.name, "acme"), message, "leave one of them out"),)
-    if bool(options.certificate) == bool(options.key):
-        return ()
-    given, missing = ("certificate", "key") if options.certificate else ("key", "certificate")
-    message = f"{given} is given without {missing}"
-    return (Problem(("layers", layer.name, given), message, "give both, or none (the cluster's own CA then signs)"),)
+        yield Problem((*path, "acme"), "a certificate of your own and acme are both given", "leave one of them out")
+    elif bool(options.certificate) != bool(options.key):
+        given, missing = ("certificate", "key") if options.certificate else ("key", "certificate")
+        hint = "give both, or none (the cluster's own CA then signs)"
+        yield Problem((*path, given), f"{given} is given without {missing}", hint)
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what a single edge, or several without an address that moves, would cost; and a wrong name."""
-    return (*_alone(layer), *_nobodys(spec, layer))
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Name a single edge, several without an address that moves, and a name that no application has."""
+    hosts, options = layer.hosts, NginxOptions.of(layer)
+    if len(hosts) == 1:
+        yield Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host")
+    elif not options.vip and not options.balanced:
+        what = "no floating address: clients of an edge host that dies are not redirected to another one"
+        remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
+        yield Finding(what, ", ".join(hosts), remedy)
+    if options.server_name != "_" and spec.domains and options.server_name.lower() not in spec.domains:
+        what = f"visitors of {options.server_name} get a 404: no application has this domain"
+        remedy = "add it to the domains of an application, or leave server_name out"
+        yield Finding(what, f"layers.{layer.name}.server_name", remedy)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs. The move of a floating address is counted where it is made."""
-    options = options_of(context.layer)
+    options = NginxOptions.of(context.layer)
     if not loss.left:
         return Outage(LASTING, "no visitor gets in")
     if options.vip or len(loss.left) == len(context.peers):
@@ -133,29 +136,9 @@ def outage(context: Context, loss: Loss) -> Outage:
     return Outage(LASTING, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
 
 
-def _nobodys(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    name = options_of(layer).server_name
-    if name == "_" or not spec.domains or name.lower() in spec.domains:
-        return ()
-    what = f"visitors of {name} get a 404: no application has this domain"
-    remedy = "add it to the domains of an application, or leave server_name out"
-    return (Finding(what, f"layers.{layer.name}.server_name", remedy),)
-
-
-def _alone(layer: Layer) -> tuple[Finding, ...]:
-    hosts, options = layer.hosts, options_of(layer)
-    if len(hosts) == 1:
-        return (Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host"),)
-    if options.vip or options.trusted_proxies:
-        return ()
-    what = "no floating address: clients of an edge host that dies are not redirected to another one"
-    remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
-    return (Finding(what, ", ".join(hosts), remedy),)
-
-
 def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document how visitors find a working server, and who vouches for the certificate."""
-    options = options_of(layer)
+    options = NginxOptions.of(layer)
     if options.vip:
         way = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
         network = "The network lets an address move between servers (VRRP). Most clouds do not."

@@ -14,7 +14,7 @@ from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, KEPT
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
-from holdfast.model.storage import Repository, backup_options, repositories
+from holdfast.model.storage import BackupOptions, Repository, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
@@ -131,7 +131,7 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
             yield Secret(f"{each.secrets}/{option}", file=path)
         for option in each.elsewhere.copied if each.elsewhere else ():
             content = value(f"{each.secrets}/{option}")
-            yield File(f"{_copied(each)}{option}", content, owner=user, group=user, mode=0o600, sensitive=True)
+            yield File.private(f"{_copied(each)}{option}", content, user)
 
 
 def _copied(each: Repository) -> str:
@@ -184,7 +184,7 @@ def _settings(
         repositories=kept,
         own=OWN,
         servers=servers,
-        days=retention_days(backup_options(context.layer).keep),
+        days=retention_days(BackupOptions.of(context.layer).keep),
         key=value(KEY),
         elsewhere={
             each.number: settings(each.elsewhere, context.spec.name, each.secrets, _copied(each))
@@ -201,7 +201,7 @@ def _restore_tests(context: Context, databases: tuple[Binding[WalTerms], ...], u
     local = here(context)
     if not local:
         return
-    options = backup_options(context.layer)
+    options = BackupOptions.of(context.layer)
     every = sorted({each.host.name for each in databases})
     known = {
         each.server.component: {
@@ -230,7 +230,7 @@ def _units(context: Context, user: str) -> Iterable[Part]:
         yield File(f"/etc/systemd/system/{REFILL}", refill)
         yield from running_unit(REFILL_PATH, path)
     if own:
-        schedule = backup_options(context.layer).schedule
+        schedule = BackupOptions.of(context.layer).schedule
         upkeep = render(
             __package__,
             "upkeep.service.j2",

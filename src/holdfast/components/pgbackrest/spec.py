@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.model import storage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
-from holdfast.model.storage import Repository, backup_options, repositories
+from holdfast.model.storage import BackupOptions, Repository, repositories
 
 # What the engine can number.
 MOST = 8
@@ -32,15 +32,11 @@ def logged_hosts(spec: Spec) -> set[str]:
     return {host for layer in spec.of_kind("database") if layer.options.has_wal for host in layer.hosts}
 
 
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse hosts that are not in the file, or named twice, and more repositories than the engine can have."""
-    return tuple(_wrong(spec, layer))
-
-
-def _wrong(spec: Spec, layer: Layer) -> Iterator[Problem]:
     known = {host.name for host in (*spec.hosts, *(spec.other.hosts if spec.other else ()))}
     seen: set[str] = set()
-    for index, each in enumerate(backup_options(layer).to):
+    for index, each in enumerate(BackupOptions.of(layer).to):
         path = ("layers", layer.name, "to", index)
         if sum(map(bool, (each.hosts, each.s3, each.sftp))) != 1:
             yield Problem(path, "a repository is one of hosts, s3 and sftp", "write each as an item of its own")
@@ -58,34 +54,27 @@ def files(layer: Layer) -> Mapping[str, str]:
     """Return the files of the user that open a storage, by the path of their option."""
     return {
         f"to.{index}.{kind}.{option}": path
-        for index, each in enumerate(backup_options(layer).to)
+        for index, each in enumerate(BackupOptions.of(layer).to)
         for kind, elsewhere in (("s3", each.s3), ("sftp", each.sftp))
         if elsewhere
         for option, path in elsewhere.files.items()
     }
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name copies that one failure takes together, or one thief."""
-    every = repositories(spec, layer) if layer.hosts else ()
-    if not every:
-        return ()
+    every, where = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
     if places := " and ".join(each.place for each in every if each.elsewhere):
         what = f"who takes over a server with a database can delete the backups in {places}, too"
         remedy = "have it keep what is deleted: versioning with Object Lock, or snapshots (docs/how-to/backups.md)"
-        return (Finding(what, f"layers.{layer.name}.to", remedy, severity="info"),)
-    hosts = tuple(each.host for each in every)
-    zones = {spec.host(host).zone for host in hosts}
-    outside = Finding(
-        "all backups are on servers of this cluster: a fire, or a thief with its keys, takes them with it",
-        f"layers.{layer.name}.to",
-        "add an object storage elsewhere: to: [{s3: …}]",
-        severity="info",
-    )
-    if len(hosts) == 1:
-        one = f"all backups are on {hosts[0]}: when it is lost, only replication is left"
-        return (Finding(one, hosts[0], "give the layer two hosts"), outside)
-    if len(zones) == 1:
-        same = f"all backups are in zone {zones.pop()}: one failure can take them together"
-        return (Finding(same, ", ".join(hosts), "name hosts of different zones under to"), outside)
-    return (outside,)
+        yield Finding(what, where, remedy, severity="info")
+    elif hosts := [each.host for each in every]:
+        zones = {spec.host(host).zone for host in hosts}
+        if len(hosts) == 1:
+            what = f"all backups are on {hosts[0]}: when it is lost, only replication is left"
+            yield Finding(what, hosts[0], "give the layer two hosts")
+        elif len(zones) == 1:
+            what = f"all backups are in zone {zones.pop()}: one failure can take them together"
+            yield Finding(what, ", ".join(hosts), "name hosts of different zones under to")
+        what = "all backups are on servers of this cluster: a fire, or a thief with its keys, takes them with it"
+        yield Finding(what, where, "add an object storage elsewhere: to: [{s3: …}]", severity="info")

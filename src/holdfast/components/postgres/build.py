@@ -20,7 +20,7 @@ from holdfast.components.postgres.names import (
 )
 from holdfast.components.postgres.offers import offers
 from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
-from holdfast.components.postgres.spec import options_of
+from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context, Declaration, Need, Peer
 from holdfast.model.parts import (
     Directory,
@@ -174,7 +174,7 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
         "maintenance.service.j2",
         names=names,
         turn=context.peers.index(context.host),
-        limit="given" if SLOT_LIMIT in options_of(context.layer).parameters else "measured",
+        limit="given" if SLOT_LIMIT in PostgresOptions.of(context.layer).parameters else "measured",
     )
     return (
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
@@ -205,7 +205,7 @@ def _archive(context: Context) -> ArchiveTerms | None:
 
 def _configuration(context: Context) -> tuple[Part, ...]:
     names = own_names(context)
-    options, durability = options_of(context.layer), context.spec.promises.durability
+    options, durability = PostgresOptions.of(context.layer), context.spec.promises.durability
     # The same at both sites: a standby needs as many senders as its source.
     hosts = len(context.peers) + len(far_peers(context))
     shared = dynamic(durability, options, hosts, names.tls, _archive(context))
@@ -223,14 +223,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
         ),
         File(names.dynamic, _json(at_once)),
         File(names.restart, _json(at_restart)),
-        File(
-            names.roles,
-            _roles(names, accounts(context), context.spec.rotation),
-            owner="postgres",
-            group="postgres",
-            mode=0o600,
-            sensitive=True,
-        ),
+        File.private(names.roles, _roles(names, accounts(context), context.spec.rotation), "postgres"),
         _patches(),
         systemd_drop_in(names.unit, _drop_in(context)),
     )
@@ -287,12 +280,9 @@ def _dcs_terms(context: Context) -> DcsTerms:
 
 
 def _dcs(context: Context) -> tuple[str, ...]:
-    """Return host:port of every dcs member: the own host's first, the others in an order that spreads the load."""
-    bindings = context.bound(DcsTerms)
-    near = [f"127.0.0.1:{binding.offer.port}" for binding in bindings if binding.host == context.host]
-    far = [f"{binding.host.address}:{binding.offer.port}" for binding in bindings if binding.host != context.host]
-    turn = context.peers.index(context.host) % max(len(far), 1)
-    return (*near, *far[turn:], *far[:turn])
+    """Return host:port of every dcs member, the own host's first."""
+    near, far = context.endpoints(DcsTerms)
+    return (*near, *far)
 
 
 def _clients(context: Context) -> list[str]:

@@ -1,6 +1,6 @@
 """What PostgreSQL under Patroni guarantees, and what it cannot do."""
 
-from holdfast.components.postgres.spec import EARLY_FAILOVER_S, EARLY_HOSTS, HOST_DEATH_S, failover_s, options_of
+from holdfast.components.postgres.spec import EARLY_FAILOVER_S, EARLY_HOSTS, HOST_DEATH_S, PostgresOptions, failover_s
 from holdfast.model.guarantees import Feature, Guarantees
 from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Durability, Layer, Spec
@@ -23,7 +23,7 @@ _NOT_EARLY = Note(
 
 def guarantees(spec: Spec, layer: Layer) -> Guarantees:
     """Return what a commit waits for, and what the choice of failover costs."""
-    options, takes_s = options_of(layer), failover_s(layer)
+    options, takes_s = PostgresOptions.of(layer), failover_s(layer)
     safe = f"A write is confirmed once {options.sync_replicas + 1} servers have it on disk."
     commits = {
         Durability.PERFORMANCE: "A write is confirmed before a replica has it. That is faster, but a failover can "

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from holdfast.components.postgres.spec import options_of
+from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer, Spec
@@ -135,7 +135,7 @@ def names_of(spec: Spec, layer: Layer) -> Names:
     suffix, port = ("", 5432) if first else (f"-{own}", FIRST_PORT + 2 * layer.number_below(PAIRS))
     return Names(
         scope=f"{spec.name}{suffix}",
-        version=options_of(layer).version,
+        version=PostgresOptions.of(layer).version,
         port=port,
         api_port=8008 if first else port + 1,
         # Debian has a template for one cluster of several.

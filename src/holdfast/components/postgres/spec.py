@@ -86,49 +86,31 @@ class PostgresOptions(Options):
         return True
 
 
-def options_of(layer: Layer) -> PostgresOptions:
-    """Return the options of the layer that this engine serves."""
-    return layer.options if isinstance(layer.options, PostgresOptions) else PostgresOptions()
-
-
-def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Refuse what cannot be: too many synchronous replicas, and wrong parameters."""
-    own = (*_name(layer), *_too_many(layer), *_parameters(layer))
-    return (*own, *_archiving(spec, layer), *_alone_at_site(spec, layer))
-
-
-def _alone_at_site(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    if not spec.site or len(layer.hosts) > 1 or spec.promises.durability is not Durability.PROTECTION:
-        return ()
-    message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
-    return (Problem(("promises", "durability"), message, "give it three hosts, or write availability"),)
-
-
-def _name(layer: Layer) -> tuple[Problem, ...]:
-    if layer.name not in RESERVED:
-        return ()
-    message = f"a database cannot be called {layer.name}: /etc/patroni has that already"
-    return (Problem(("layers", layer.name), message, "take another name", on_key=True),)
-
-
-def _too_many(layer: Layer) -> tuple[Problem, ...]:
-    hosts, options = layer.hosts, options_of(layer)
-    most = max(len(hosts) - 1, 1)
-    if options.sync_replicas <= most:
-        return ()
-    message = f"sync_replicas is {options.sync_replicas}, but {len(hosts)} hosts have {most} replicas at most"
-    return (Problem(("layers", layer.name, "sync_replicas"), message, f"write {most} or less, or add hosts"),)
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse a reserved name, too many synchronous replicas, wrong parameters, and a site that could never write."""
+    if layer.name in RESERVED:
+        message = f"a database cannot be called {layer.name}: /etc/patroni has that already"
+        yield Problem(("layers", layer.name), message, "take another name", on_key=True)
+    hosts, wanted = len(layer.hosts), PostgresOptions.of(layer).sync_replicas
+    if wanted > (most := max(hosts - 1, 1)):
+        message = f"sync_replicas is {wanted}, but {hosts} hosts have {most} replicas at most"
+        yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {most} or less, or add hosts")
+    yield from _parameters(layer)
+    yield from _archiving(spec, layer)
+    if spec.site and hosts <= 1 and spec.promises.durability is Durability.PROTECTION:
+        message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
+        yield Problem(("promises", "durability"), message, "give it three hosts, or write availability")
 
 
 def failover_s(layer: Layer) -> float:
     """Return how long writes are away at most when the leader's host dies."""
-    early = options_of(layer).early_failover and len(layer.hosts) >= EARLY_HOSTS
+    early = PostgresOptions.of(layer).early_failover and len(layer.hosts) >= EARLY_HOSTS
     return EARLY_FAILOVER_S if early else HOST_DEATH_S
 
 
 def _parameters(layer: Layer) -> Iterator[Problem]:
     earlier: set[str] = set()
-    for name, value in options_of(layer).parameters.items():
+    for name, value in PostgresOptions.of(layer).parameters.items():
         wrong = fault_of(name, value) or _owned(name) or _harmful(name, value) or _too_few(layer.hosts, name, value)
         if name.lower() in earlier:
             wrong = Wrong(f"{name} is given twice: PostgreSQL minds no capitals", "remove one", on_key=True)
@@ -140,7 +122,7 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
 
 def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Yield parameters by which WAL would not reach the backups."""
-    for name in options_of(layer).parameters if spec.of_kind("backup") else ():
+    for name in PostgresOptions.of(layer).parameters if spec.of_kind("backup") else ():
         if name.lower() in ("archive_mode", "archive_command", "archive_library"):
             path = ("layers", layer.name, "parameters", name)
             yield Problem(path, f"{name} is set by Holdfast: the backups need WAL", "remove it, or the layer backup")
@@ -172,7 +154,7 @@ def _outage(seconds: float, what: str, lost: str = "") -> Outage:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: Patroni's rules for who may lead, and what a commit waits for."""
-    spec, options, dead = context.spec, options_of(context.layer), len(context.peers) - len(loss.left)
+    spec, options, dead = context.spec, PostgresOptions.of(context.layer), len(context.peers) - len(loss.left)
     if not loss.left:
         return _outage(LASTING, "nothing can be read or saved")
     if "dcs" in loss.missing:
@@ -192,7 +174,7 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if promised.durability is Durability.PERFORMANCE and promised.rpo_s == 0:
         what = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
         return (Finding(what, "promises", "choose durability availability, or promise an rpo above 0"),)
-    spare = len(layer.hosts) - 1 - options_of(layer).sync_replicas
+    spare = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
     if promised.durability is Durability.PROTECTION and spare < 1:
         what = "durability protection without a spare replica: losing any one database host stops all writes"
         return (Finding(what, ", ".join(layer.hosts), "add a database host, or choose durability availability"),)

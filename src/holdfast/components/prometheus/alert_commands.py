@@ -6,7 +6,7 @@ from datetime import datetime
 from holdfast.components.prometheus.build import ALERTS_PORT
 from holdfast.components.prometheus.probes import ASK
 from holdfast.components.prometheus.routes import PEOPLE
-from holdfast.components.prometheus.spec import options_of, servers
+from holdfast.components.prometheus.spec import MetricsOptions, servers
 from holdfast.model.alert import ActiveAlert, AlertCommands
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
@@ -45,7 +45,7 @@ def alert_commands(context: Context) -> AlertCommands | None:
     address = f"https://{context.host.address}:{ALERTS_PORT}"
     ask = (*ASK, "--max-time", "20")
     listing = (*ask, f"{address}/api/v2/alerts?active=true&silenced=false&inhibited=false&receiver={PEOPLE}")
-    receivers = len(options_of(context.layer).alerts)
+    receivers = len(MetricsOptions.of(context.layer).alerts)
     return AlertCommands(listing, read_alerts, shell(TRIAL, str(receivers), address, *ask) if receivers else ())
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from holdfast.components.prometheus import routes, rules
 from holdfast.components.prometheus.alerts import CHARTS, LIMITS, OF_HOSTS, OF_MONITORING
-from holdfast.components.prometheus.spec import files, options_of, servers
+from holdfast.components.prometheus.spec import MetricsOptions, files, servers
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import put_aside
 from holdfast.model.monitoring import MetricsTerms, page_url
@@ -79,7 +79,7 @@ def _certificates(host: str, serves: bool) -> Iterable[Part]:
 
 
 def _secret(path: str, name: str) -> File:
-    return File(path, value(name), owner="prometheus", group="prometheus", mode=0o600, sensitive=True)
+    return File.private(path, value(name), "prometheus")
 
 
 def _unit(name: str, arguments: str, before: str = "") -> Iterable[Part]:
@@ -96,7 +96,7 @@ def _json(path: str, data: object, unit: str) -> File:
 
 def _server(context: Context) -> Iterable[Part]:
     config, judged = f"{FOLDER}/prometheus.yml", f"{FOLDER}/rules.yml"
-    asked, keep = context.bound(MetricsTerms), options_of(context.layer).keep
+    asked, keep = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
     yield _json(config, rules.configuration(asked, context.bound(AlertsTerms), judged, TLS), SERVER)
     yield _json(judged, rules.rules(asked), SERVER)
@@ -117,10 +117,10 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         name = f"{layer.name}/{option.replace('.', '-')}"
         yield Secret(name, file=path)
         yield _secret(f"{FOLDER}/{option}", name)
-    page = page_url(context.spec, options_of(layer))
+    page = page_url(context.spec, MetricsOptions.of(layer))
     text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=page)
     yield File(words, text, unit=ALERTS, effect=Effect.RELOAD)
-    yield _json(config, routes.configuration(options_of(layer), FOLDER, words, context.host.address), ALERTS)
+    yield _json(config, routes.configuration(MetricsOptions.of(layer), FOLDER, words, context.host.address), ALERTS)
     peers = [context.spec.host(name) for name in servers(context.spec, layer) if name != context.host.name]
     arguments = render(
         __package__,

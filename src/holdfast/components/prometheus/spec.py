@@ -4,21 +4,19 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Annotated
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field
+from pydantic import Field
 
-from holdfast.model.fields import matching
+from holdfast.model.fields import Section, matching
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Note, Topic
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import Days, Server, Word
 
-Mailbox = Annotated[str, AfterValidator(matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org"))]
+Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org")]
 
 
-class Mail(BaseModel):
+class Mail(Section):
     """Mail, sent by a server of yours or of your provider."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     to: tuple[Mailbox, ...] = Field(min_length=1, description="Who gets it.")
     server: Server = Field(description="The mail server: NAME:PORT, as a rule with port 587 or 465.")
@@ -27,10 +25,8 @@ class Mail(BaseModel):
     password: str = Field(default="", description="File beside this one with the password.")
 
 
-class Receiver(BaseModel):
+class Receiver(Section):
     """Somebody who is told of alerts. Addresses that nobody else may know are in files beside the cluster file."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     mail: Mail | None = Field(default=None, description="By mail.")
     slack: str = Field(
@@ -60,14 +56,9 @@ class MetricsOptions(MonitoringOptions):
         return bool(self.alerts)
 
 
-def options_of(layer: Layer) -> MetricsOptions:
-    """Return the options of a layer of metrics."""
-    return layer.options if isinstance(layer.options, MetricsOptions) else MetricsOptions()
-
-
 def files(layer: Layer) -> Mapping[str, str]:
     """Return the files of the user that hold addresses and passwords, by the path of their option."""
-    options = options_of(layer)
+    options = MetricsOptions.of(layer)
     found = {"heartbeat": options.heartbeat}
     for index, each in enumerate(options.alerts):
         found |= {f"alerts.{index}.{kind}": getattr(each, kind) for kind in ("slack", "teams", "webhook")}
@@ -85,13 +76,9 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(host.name for host in spec.hosts) if layer.hosts else ()
 
 
-def check(_spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+def check(_spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse somebody who is told in no way, or in two."""
-    return tuple(_wrong(layer))
-
-
-def _wrong(layer: Layer) -> Iterator[Problem]:
-    for index, each in enumerate(options_of(layer).alerts):
+    for index, each in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
         if sum(map(bool, (getattr(each, name) for name in Receiver.model_fields))) != 1:
             yield Problem(path, "it is one of mail, slack, teams and webhook", "write each as an item of its own")
@@ -112,25 +99,20 @@ def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime)
     )
 
 
-def weaknesses(_spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name what nobody would hear of."""
-    if not layer.hosts:
-        return ()
-    options = options_of(layer)
-    if not options.alerts:
+    options = MetricsOptions.of(layer)
+    if layer.hosts and not options.alerts:
         where = f"layers.{layer.name}.alerts"
-        return (
-            Finding("nobody is told when something is wrong", where, "add alerts: [{mail: {…}}], or slack, teams"),
-        )
-    if not options.heartbeat:
+        yield Finding("nobody is told when something is wrong", where, "add alerts: [{mail: {…}}], or slack, teams")
+    elif layer.hosts and not options.heartbeat:
         what = "when all servers that send alerts are dead, nobody is told"
-        return (Finding(what, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info"),)
-    return ()
+        yield Finding(what, f"layers.{layer.name}", "heartbeat: a file with an address outside", severity="info")
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document where metrics are kept, and how alerts go out."""
-    options = options_of(layer)
+    options = MetricsOptions.of(layer)
     where = " and ".join(servers(spec, layer))
     yield Note(Topic.MONITORING, f"Metrics of all servers are kept on {where} for up to {options.keep[:-1]} days.")
     if ways := [way for way in Receiver.model_fields if any(getattr(each, way) for each in options.alerts)]:

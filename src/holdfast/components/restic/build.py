@@ -13,7 +13,7 @@ from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret,
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.storage import Repository, Sftp, backup_options, repositories
+from holdfast.model.storage import BackupOptions, Repository, Sftp, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, StoreTerms, Terms
 
@@ -107,7 +107,7 @@ def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     kept = looked_after(context)
     text = {
         "host": host,
-        "days": retention_days(backup_options(context.layer).keep),
+        "days": retention_days(BackupOptions.of(context.layer).keep),
         "places": [
             {"place": each.place, "kept": each in kept, "here": each.host == host}
             | _way(context.spec, each, host, kept=each in kept)

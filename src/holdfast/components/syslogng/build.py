@@ -60,7 +60,7 @@ def _sender(context: Context, server: Binding[LogStoreTerms]) -> Iterable[Part]:
         shown=LINE_MAX_BYTES,
     )
     text += context.spec.rotation.comment
-    yield File(config, text, owner=NAME, group=NAME, mode=0o600, sensitive=True, unit=unit, effect=Effect.RESTART)
+    yield File.private(config, text, NAME, unit, Effect.RESTART)
     service = render(__package__, "sender.service.j2", name=NAME, to=to, config=config)
     yield systemd_unit(unit, service)
     yield Unit(unit, verify=("syslog-ng", "--syntax-only", f"--cfgfile={config}"))

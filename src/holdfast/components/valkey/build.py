@@ -3,7 +3,7 @@
 import json
 
 from holdfast.components.valkey.names import Names, names_of
-from holdfast.components.valkey.spec import min_replicas, options_of, quorum, sentinel_hosts
+from holdfast.components.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
@@ -134,7 +134,7 @@ def _addresses(spec: Spec, names: tuple[str, ...]) -> list[str]:
 
 
 def _server(context: Context) -> tuple[Part, ...]:
-    options, names = options_of(context.layer), names_of(context.layer)
+    options, names = ValkeyOptions.of(context.layer), names_of(context.layer)
     unit, folder = names.server, names.folder
     values = {
         "host": context.host,

@@ -1,6 +1,5 @@
 """Options of the cache layer, where its sentinels run, and what its shape would cost."""
 
-from collections import Counter
 from collections.abc import Iterator
 from typing import Annotated, Literal
 
@@ -47,11 +46,6 @@ class ValkeyOptions(Options):
     )
 
 
-def options_of(layer: Layer) -> ValkeyOptions:
-    """Return the options of the layer that this engine serves."""
-    return layer.options if isinstance(layer.options, ValkeyOptions) else ValkeyOptions()
-
-
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse caches whose names lead to the same ports."""
     others = (each for each in spec.of_kind(layer.kind) if each.name < layer.name and each.engine == layer.engine)
@@ -73,16 +67,7 @@ def sentinel_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
     They are the hosts of the layer, which keep the data, and, when these are two, one more in another zone: two
     alone could not agree on anything when one of them is gone. A single data host has nobody to fail over to.
     """
-    chosen = list(layer.hosts)
-    if len(chosen) < 2:
-        return ()
-    others = [host.name for host in spec.hosts if host.name not in chosen]
-    while len(chosen) < SENTINELS and others:
-        used = {spec.host(name).zone for name in chosen}
-        best = min(others, key=lambda name: (spec.host(name).zone in used, name))
-        others.remove(best)
-        chosen.append(best)
-    return tuple(sorted(chosen))
+    return spec.spread(layer.hosts, (host.name for host in spec.hosts), SENTINELS) if len(layer.hosts) > 1 else ()
 
 
 def quorum(spec: Spec, layer: Layer) -> int:
@@ -109,23 +94,28 @@ def _lost_jobs(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     site = spec.layers.get(layer.owner)
     if site is None or not isinstance(site.options, SiteOptions) or not site.options.keeps_jobs:
         return ()
-    if any(options_of(each).eviction != ANY_KEY for each in spec.caches_of(site)):
+    if any(ValkeyOptions.of(each).eviction != ANY_KEY for each in spec.caches_of(site)):
         return ()
     what = f"{layer.written} drops any key when it is full, also jobs that workers of {site.name} find there"
     remedy = "keep jobs in the database, or in a cache of their own: queue: {kind: cache, eviction: noeviction}"
     return (Finding(what, f"layers.{layer.written}.eviction", remedy),)
 
 
-def _lost_hosts(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def _lost_hosts(spec: Spec, layer: Layer) -> Iterator[Finding]:
     data, sentinels = layer.hosts, sentinel_hosts(spec, layer)
     if len(data) == 1:
-        return (
-            Finding(
-                "one host keeps the cache: without it the cache is gone", data[0], "add a second and a third host"
-            ),
-        )
-    found = (*_few_sentinels(sentinels), *_shared_zone(spec, sentinels), *_two_data_hosts(data))
-    return tuple(found)
+        what = "one host keeps the cache: without it the cache is gone"
+        yield Finding(what, data[0], "add a second and a third host")
+    elif len(sentinels) < SENTINELS:
+        what = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
+        yield Finding(what, ", ".join(sentinels), "add a third host to the cluster")
+    elif crowded := spec.majority_zone(sentinels):
+        zone, where = crowded[0], ", ".join(crowded[1])
+        what = "losing it leaves no majority of sentinels, and the cache does not fail over"
+        yield Finding(f"{where} share zone {zone}: {what}", where, "spread the cache over three zones")
+    if len(data) == 2:
+        what = "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
+        yield Finding(what, ", ".join(data), "add a third cache host", severity="info")
 
 
 def _outage(seconds: float, what: str, lost: str = "") -> Outage:
@@ -145,30 +135,6 @@ def outage(context: Context, loss: Loss) -> Outage:
     if len(data) <= min_replicas(layer):
         return _outage(LASTING, "the cache takes nothing new: no replica is left", "what it noted last")
     return _outage(FAILOVER_S, "the cache takes nothing new", "what it noted last")
-
-
-def _few_sentinels(sentinels: tuple[str, ...]) -> tuple[Finding, ...]:
-    if len(sentinels) >= SENTINELS:
-        return ()
-    what = "two sentinels cannot agree when one of them is gone: the cache does not fail over"
-    return (Finding(what, ", ".join(sentinels), "add a third host to the cluster"),)
-
-
-def _shared_zone(spec: Spec, sentinels: tuple[str, ...]) -> tuple[Finding, ...]:
-    zones = Counter(spec.host(name).zone for name in sentinels)
-    zone, count = zones.most_common(1)[0]
-    if len(sentinels) < SENTINELS or count < len(sentinels) // 2 + 1:
-        return ()
-    where = ", ".join(name for name in sentinels if spec.host(name).zone == zone)
-    what = f"{where} share zone {zone}: losing it leaves no majority of sentinels, and the cache does not fail over"
-    return (Finding(what, where, "spread the cache over three zones"),)
-
-
-def _two_data_hosts(data: tuple[str, ...]) -> tuple[Finding, ...]:
-    if len(data) != 2:
-        return ()
-    what = "with two cache hosts, a primary that is cut off goes on accepting writes, which are lost afterwards"
-    return (Finding(what, ", ".join(data), "add a third cache host", severity="info"),)
 
 
 def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable
 
-from holdfast.components.victorialogs.spec import options_of
+from holdfast.components.victorialogs.spec import LogsOptions
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.damaged_data import put_aside
 from holdfast.model.parts import Directory, File, Package, Part, Secret, Step, User, running_unit, value
@@ -45,6 +45,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server."""
     host = context.host
     script, built = (render(__package__, f"{name}.sh.j2", server=SERVER) for name in ("build", "built"))
+    curl = render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))
     return (
         User(NAME),
         Directory(FOLDER),
@@ -52,22 +53,18 @@ def build(context: Context) -> tuple[Part, ...]:
         # Read anew every second.
         File(f"{FOLDER}/tls/ca.crt", value("pki/ca.crt")),
         File(f"{FOLDER}/tls/host.crt", value(f"pki/host/{host.name}.crt")),
-        _own(f"{FOLDER}/tls/host.key", value(f"pki/host/{host.name}.key")),
+        File.private(f"{FOLDER}/tls/host.key", value(f"pki/host/{host.name}.key"), NAME),
         Secret(PASSWORD, length=48),
-        _own(f"{FOLDER}/password", value(PASSWORD)),
-        _own(f"{FOLDER}/curl", render(__package__, "curl.j2", folder=FOLDER, login=LOGIN, password=value(PASSWORD))),
+        File.private(f"{FOLDER}/password", value(PASSWORD), NAME),
+        File.private(f"{FOLDER}/curl", curl, NAME),
         Step("VictoriaLogs", ("sh", "-c", script), ("sh", "-c", built), timeout_s=BUILD_S, ahead=True),
         *running_unit(UNIT, _unit(context)),
         *_upkeep(context),
     )
 
 
-def _own(path: str, content: str) -> File:
-    return File(path, content, owner=NAME, group=NAME, mode=0o600, sensitive=True)
-
-
 def _unit(context: Context) -> str:
-    options = options_of(context.layer)
+    options = LogsOptions.of(context.layer)
     return render(
         __package__,
         "server.service.j2",
@@ -85,7 +82,7 @@ def _unit(context: Context) -> str:
 
 def _upkeep(context: Context) -> Iterable[Part]:
     """Return what gets lines from the other server that this one missed, and writes files for the backups."""
-    options, stores = options_of(context.layer), context.bound(LogStoreTerms)
+    options, stores = LogsOptions.of(context.layer), context.bound(LogStoreTerms)
     room_bytes = options.room_gb * 10**9
     archive = {"folder": ARCHIVE, "days": int(options.archive.removesuffix("d")), "room_bytes": room_bytes}
     settings = {

@@ -45,39 +45,25 @@ class LogsOptions(Options):
         return spec.pair(hosts) if hosts else ()
 
 
-def options_of(layer: Layer) -> LogsOptions:
-    """Return the options of a layer of logs."""
-    return layer.options if isinstance(layer.options, LogsOptions) else LogsOptions()
-
-
 def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the two hosts that keep log lines, each all of them."""
     return spec.pair(layer.hosts) if layer.hosts else ()
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name lines that are lost early: with one host, or for lack of room."""
-    return (*_alone(spec, layer), *_cramped(spec, layer))
-
-
-def _cramped(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    options = options_of(layer)
-    if not layer.hosts or options.lines_a_day >= QUIET_LINES_A_DAY * len(spec.hosts):
-        return ()
-    what = f"logs will be deleted before {options.keep}: {options.room} hold only {options.lines_a_day:,} lines a day"
-    return (Finding(what, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year"),)
-
-
-def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    if len(servers(spec, layer)) != 1 or len(spec.hosts) == 1:
-        return ()
-    what = f"all log lines are lost with host {layer.hosts[0]}"
-    return (Finding(what, f"layers.{layer.name}.hosts", "name two hosts", severity="info"),)
+    if len(servers(spec, layer)) == 1 and len(spec.hosts) > 1:
+        what = f"all log lines are lost with host {layer.hosts[0]}"
+        yield Finding(what, f"layers.{layer.name}.hosts", "name two hosts", severity="info")
+    options = LogsOptions.of(layer)
+    if layer.hosts and (lines := options.lines_a_day) < QUIET_LINES_A_DAY * len(spec.hosts):
+        what = f"logs will be deleted before {options.keep}: {options.room} hold only {lines:,} lines a day"
+        yield Finding(what, f"layers.{layer.name}.room", "raise room: a million lines a day take 18 GB a year")
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document how long lines are kept, and on what condition."""
-    options = options_of(layer)
+    options = LogsOptions.of(layer)
     archive = f" A compressed archive of {options.archive[:-1]} days goes into the backups."
     yield Note(
         Topic.MONITORING,

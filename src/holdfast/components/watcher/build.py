@@ -129,7 +129,7 @@ def _restarting(names: Names, path: str, content: str) -> File:
 def settings(context: Context) -> dict[str, object]:
     """Return the fields of `Settings` in `service/settings.py`."""
     databases, own = context.bound(FailoverTerms), names_of(context.layer)
-    near, far = _endpoints(context)
+    near, far = ([f"https://{each}" for each in group] for group in context.endpoints(DcsTerms))
     return {
         "name": context.host.name,
         "hosts": {binding.host.name: binding.host.address for binding in databases},
@@ -162,12 +162,3 @@ def _is_first(context: Context) -> bool:
         if _is_watched(layer) and context.host.name in layer.hosts
     )
     return min(here)[1] == context.layer.name
-
-
-def _endpoints(context: Context) -> tuple[list[str], list[str]]:
-    """Return the own host's dcs member and the others, these in an order that spreads the load."""
-    bindings = context.bound(DcsTerms)
-    near = [f"https://127.0.0.1:{binding.offer.port}" for binding in bindings if binding.host == context.host]
-    far = [f"https://{each.host.address}:{each.offer.port}" for each in bindings if each.host != context.host]
-    turn = context.peers.index(context.host) % max(len(far), 1)
-    return near, [*far[turn:], *far[:turn]]

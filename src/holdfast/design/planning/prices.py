@@ -4,16 +4,15 @@ from collections.abc import Iterator
 from datetime import date
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
+from holdfast.design.field_validation import validate
 from holdfast.design.parse import located
 from holdfast.design.planning.answers import Money
 from holdfast.design.planning.units import number
-from holdfast.design.validate import validate
-from holdfast.model.fields import WordError
-from holdfast.model.spec import Problem
+from holdfast.model.fields import Section, WordError
 
 PRICES = """\
 # Prices a month, without tax and without fees for traffic. They are rough estimates, not quotes:
@@ -53,20 +52,16 @@ hour: 90
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
 
-class ServerClass(BaseModel):
+class ServerClass(Section):
     """A size of server that can be had, without its disk."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     processors: int = Field(ge=1, le=4096)
     memory_gb: int = Field(ge=1, le=65536)
     price: Price
 
 
-class Rates(BaseModel):
+class Rates(Section):
     """The worth of each currency that a budget can be given in."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     EUR: Price
     USD: Price
@@ -74,10 +69,8 @@ class Rates(BaseModel):
     CHF: Price
 
 
-class Prices(BaseModel):
+class Prices(Section):
     """The table; `PRICES` explains each entry."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True)
 
     date: date
     currency: str = Field(pattern="^[A-Z]{3}$")
@@ -111,8 +104,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
         )
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields, *Rates.model_fields))
     found, faults = validate(Prices, yamltext.plain(root), (), lambda _: known, {})
-    wrong = [*located(text, file, (Problem(it.path, it.message, it.hint, it.on_key) for it in faults))]
-    wrong = wrong or [*_ambiguous(root, file)]
+    wrong = [*located(text, file, faults)] or [*_ambiguous(root, file)]
     if found is None or wrong:
         raise SpecError(wrong)
     return found

@@ -12,7 +12,7 @@ from holdfast.design.planning.proposal import Alternative, Kind, Load, Proposal,
 from holdfast.design.planning.size import DATABASE_SHARE, LARGEST_DISK_GB, YEARS, fullest_disk_gb, processors
 from holdfast.design.planning.units import amount, rounded
 from holdfast.model.spec import Spec
-from holdfast.model.storage import backup_options
+from holdfast.model.storage import BackupOptions
 
 # From here on, a page cache saves whole servers, and object storage is much cheaper than five copies on SSD.
 MANY_PROCESSORS, MUCH_DATA_GB = 8, 500
@@ -238,7 +238,7 @@ def advice(found: Proposal, spec: Spec, cheaper: Sequence[str]) -> Iterator[str]
 
 def _about_places(answers: Answers, spec: Spec) -> Iterator[str]:
     backups = spec.of_kind("backup")
-    if backups and not spec.sites and not any(each.elsewhere for it in backups for each in backup_options(it).to):
+    if backups and not spec.sites and not any(each.elsewhere for it in backups for each in BackupOptions.of(it).to):
         yield "A fire would destroy the data and all backups until you add an off-site repository under `backup.to`."
     if spec.sites and not spec.entry.announce:
         yield "After the loss of the main site, DNS must direct visitors to the other one: set up `edge.announce`."

@@ -6,12 +6,13 @@ ever accuses a history that some order explains.
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby, pairwise
+from itertools import pairwise
 
 from holdfast.drills.check.ledger_index import LedgerIndex, Seen, places
 from holdfast.drills.check.messages import at, few, judged, unknown
-from holdfast.drills.history import Outcome
+from holdfast.drills.history import Request
 from holdfast.drills.record import CheckResult
+from holdfast.model.grouping import grouped
 
 
 def stale(indexed: LedgerIndex) -> CheckResult:
@@ -111,13 +112,13 @@ def _from(bits: int, place: int) -> int:
 
 def dual_primary(indexed: LedgerIndex) -> CheckResult:
     """Rule 8: once a newer timeline has acknowledged, no older one acknowledges a request that began later."""
-    acknowledged = [each for each in indexed.writes if each.outcome is Outcome.OK and each.timeline is not None]
+    acknowledged = [(each, each.timeline) for each in indexed.writes if each.ok and each.timeline is not None]
     if not acknowledged:
         return unknown("dual primary", "No acknowledgement told its timeline.")
-    timelines = sorted({each.timeline for each in acknowledged if each.timeline is not None})
+    timelines = sorted({timeline for _, timeline in acknowledged})
     return judged(
         "dual primary",
-        _second_writers(indexed),
+        _second_writers(acknowledged),
         f"{len(acknowledged)} acknowledgements came from {_in_turn(timelines)}.",
         f"{{count}} of {len(acknowledged)} writes were acknowledged on an old timeline "
         "after a newer one had taken over.",
@@ -130,11 +131,8 @@ def _in_turn(timelines: Sequence[int]) -> str:
     return f"timelines {', '.join(map(str, timelines))}, one after the other"
 
 
-def _second_writers(indexed: LedgerIndex) -> Iterator[str]:
+def _second_writers(acknowledged: Sequence[tuple[Request, int]]) -> Iterator[str]:
     """Walk through the writes by their start, with the newest timeline that had acknowledged by then."""
-    acknowledged = [
-        (each, each.timeline) for each in indexed.writes if each.outcome is Outcome.OK and each.timeline is not None
-    ]
     ended = sorted(acknowledged, key=lambda pair: pair[0].ended_s)
     newest, taken = -1, 0
     for write, timeline in acknowledged:
@@ -150,7 +148,8 @@ def _second_writers(indexed: LedgerIndex) -> Iterator[str]:
 
 def session(indexed: LedgerIndex) -> CheckResult:
     """Rule 9: at the primary endpoint a session sees its own acknowledged writes, and all that it saw before."""
-    reads = _by_session(indexed.primary)
+    ordered = sorted(indexed.primary, key=lambda each: (each.read.session, each.read.started_s))
+    reads = grouped((each.read.session, each) for each in ordered)
     owed = _owed(indexed)
     asked = sum(_has_history(owed.get(name, ()), each) for name, of in reads.items() for each in of)
     if not asked:
@@ -166,11 +165,6 @@ def session(indexed: LedgerIndex) -> CheckResult:
 # From when on (seconds) which keys are owed: bits, and by how much they must be shifted. A single shifted bit is as
 # long as all keys, so it is not shifted before it is needed.
 Owed = tuple[tuple[float, int, int], ...]
-
-
-def _by_session(reads: Iterable[Seen]) -> dict[str, list[Seen]]:
-    ordered = sorted(reads, key=lambda each: (each.read.session, each.read.started_s))
-    return {name: list(group) for name, group in groupby(ordered, key=lambda each: each.read.session)}
 
 
 def _owed(indexed: LedgerIndex) -> dict[str, Owed]:

@@ -3,15 +3,13 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from typing import TypeVar
 
 from holdfast.drills.check.linearizability import Value, explain, version_of
 from holdfast.drills.check.messages import at, few, judged, unknown
 from holdfast.drills.check.values import RegisterHistory, RegisterRead, RegisterWrite
 from holdfast.drills.history import Outcome
 from holdfast.drills.record import CheckResult
-
-Op = TypeVar("Op", RegisterWrite, RegisterRead)
+from holdfast.model.grouping import grouped
 
 SEARCHED = 5_000
 """The search is asked about registers with at most so many operations."""
@@ -77,7 +75,8 @@ def check_register(history: RegisterHistory, searched: int = SEARCHED) -> tuple[
 def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
     """Return each register with what happened to it, in the order of keys."""
     _must_make_sense(history)
-    writes, reads = _by_key(history.writes), _by_key(history.reads)
+    writes = grouped((each.key, each) for each in sorted(history.writes, key=lambda each: each.started_s))
+    reads = grouped((each.key, each) for each in sorted(history.reads, key=lambda each: each.started_s))
     return tuple(
         Cell(
             key=key,
@@ -90,13 +89,6 @@ def cells_of(history: RegisterHistory) -> tuple[Cell, ...]:
         )
         for key, initial in sorted(history.initial.items())
     )
-
-
-def _by_key(operations: Iterable[Op]) -> dict[str, list[Op]]:
-    found: dict[str, list[Op]] = {}
-    for each in sorted(operations, key=lambda each: each.started_s):
-        found.setdefault(each.key, []).append(each)
-    return found
 
 
 def _must_make_sense(history: RegisterHistory) -> None:

@@ -8,6 +8,7 @@ from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
 from holdfast.design.planning.questions import QUESTIONS
 from holdfast.design.planning.units import amount
 from holdfast.design.site_findings import site_findings
+from holdfast.model.grouping import grouped
 from holdfast.model.note import Topic
 from holdfast.views.description import proposal
 from holdfast.views.description.evidence import evidence
@@ -182,9 +183,7 @@ def _parts(design: Design) -> str:
 
 
 def _connections(design: Design) -> str:
-    found: dict[tuple[str, int, str], list[tuple[str, str]]] = {}
-    for flow in design.flows:
-        found.setdefault((flow.reason, flow.port, flow.protocol), []).append((flow.source, flow.target))
+    found = grouped(((flow.reason, flow.port, flow.protocol), (flow.source, flow.target)) for flow in design.flows)
     ports: dict[tuple[str, str, str], list[str]] = {}
     for (reason, port, protocol), pairs in sorted(found.items()):
         sources = listed(sorted({source or "everybody" for source, _ in pairs}))

@@ -63,8 +63,7 @@ def _export(design: Design, application: str) -> str:
 
 
 def _folders(design: Design, application: str) -> tuple[str, ...]:
-    options = design.spec.layers[application].options
-    return options.files if isinstance(options, SiteOptions) else ()
+    return SiteOptions.of(design.spec.layers[application]).files
 
 
 def _option(design: Design, application: str) -> str:

@@ -11,7 +11,7 @@ from holdfast.design.planning.proposal import Proposal
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Topic
 from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
-from holdfast.model.storage import BackupOptions, Repository, backup_options, repositories
+from holdfast.model.storage import BackupOptions, Repository, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import RunSummary
 from holdfast.views.text import unique
@@ -75,7 +75,7 @@ class Subject:
     @property
     def backup(self) -> BackupOptions | None:
         """How backups are made; None without any."""
-        return next(map(backup_options, self.spec.of_kind("backup")), None)
+        return next(map(BackupOptions.of, self.spec.of_kind("backup")), None)
 
     @property
     def repositories(self) -> tuple[Repository, ...]:
@@ -105,8 +105,7 @@ class Subject:
     @property
     def alerts_somebody(self) -> bool:
         """Whether a person hears of a failure."""
-        options = (layer.options for layer in self.spec.layers.values())
-        return any(isinstance(each, MonitoringOptions) and each.alerts_somebody for each in options)
+        return any(MonitoringOptions.of(layer).alerts_somebody for layer in self.spec.layers.values())
 
     def notes(self, topic: Topic) -> tuple[str, ...]:
         """Return what the engines say about a topic."""

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.drills.record import DrillRecord, LatencyPoint
+from holdfast.model.grouping import grouped
 from holdfast.views.report.axes import LEFT, RIGHT, Time, fault_bands, picture, time_axis
 from holdfast.views.report.outcomes import number
 from holdfast.views.svg_elements import tag, text, xml
@@ -113,9 +114,7 @@ def _took(point: LatencyPoint) -> float:
 def slices(drill: DrillRecord) -> tuple[Slice, ...]:
     """Return the operations in a dozen parts of time: the plot as numbers."""
     width_s = drill.length_s / _SLICES if drill.length_s > 0 else 1.0
-    groups: dict[int, list[LatencyPoint]] = {}
-    for each in drill.points:
-        groups.setdefault(min(max(int(each.at_s / width_s), 0), _SLICES - 1), []).append(each)
+    groups = grouped((min(max(int(each.at_s / width_s), 0), _SLICES - 1), each) for each in drill.points)
     return tuple(_slice(index, width_s, groups[index]) for index in sorted(groups))
 
 

@@ -19,6 +19,7 @@ from holdfast.drills.record import (
     Verdict,
 )
 from holdfast.drills.statistics import rounded_up, seconds
+from holdfast.model.grouping import grouped
 from holdfast.views.text import counted, listed, unique
 
 _UNITS_S: Mapping[str, float] = {"ms": 0.001, "min": 60.0, "h": 3600.0}
@@ -75,10 +76,9 @@ def number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
-def tally(proof: Proof) -> Mapping[Verdict, int]:
+def tally(proof: Proof) -> Counter[Verdict]:
     """Return how many drills ended with each verdict."""
-    counts = Counter(each.verdict for each in proof.drills)
-    return {each: counts[each] for each in Verdict}
+    return Counter(each.verdict for each in proof.drills)
 
 
 def headline(proof: Proof) -> str:
@@ -167,10 +167,7 @@ def loss(paths: Sequence[PathNumbers]) -> str:
 
 def worst_promises(drills: Iterable[DrillRecord]) -> tuple[Worst, ...]:
     """Return every promise with the worst that was measured of it."""
-    groups: dict[tuple[str, str], list[tuple[Promise, str]]] = {}
-    for drill in drills:
-        for promise in drill.promises:
-            groups.setdefault((promise.sentence, promise.target), []).append((promise, drill.title))
+    groups = grouped(((each.sentence, each.target), (each, run.title)) for run in drills for each in run.promises)
     return tuple(_worst(own) for own in groups.values())
 
 

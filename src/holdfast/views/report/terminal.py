@@ -16,7 +16,7 @@ from holdfast.drills.record import (
     Verdict,
     worst,
 )
-from holdfast.views.page import BLANK, Line, Page, columns, say
+from holdfast.views.page import BLANK, Line, Page, columns, say, titles
 from holdfast.views.report.outcomes import (
     claim,
     duration,
@@ -104,9 +104,8 @@ def _worst_promise(promises: Sequence[Promise]) -> Iterable[Line]:
 
 def _loss(drill: DrillRecord) -> Line:
     gone, where = lost(drill.paths), where_lost(drill.paths)
-    words = f"{number(gone)}{f' ({where})' if where else ''}"
     style = "bold red" if gone else "magenta" if gone is None or where else "green"
-    return say(("acknowledged writes lost: ", "dim"), (clean(words), style), indent=2, hang=4)
+    return say(("acknowledged writes lost: ", "dim"), (clean(loss(drill.paths)), style), indent=2, hang=4)
 
 
 def _allowed(drill: DrillRecord) -> Iterable[Line]:
@@ -134,8 +133,7 @@ def _broken(checks: Sequence[CheckResult]) -> Iterable[Line]:
 def matrix(proof: Proof) -> RenderableType:
     """Return all drills of a proof as a table, what could not be tried, and what this shows in counts."""
     names = path_names(proof.drills)
-    titles = ("drill", "verdict", *(clean(name) for name in names), "lost")
-    head = tuple(Text(each, "bold") for each in titles)
+    head = titles("drill", "verdict", *map(clean, names), "lost")
     rows = columns([head, *(_row(drill, names) for drill in proof.drills)])
     skipped = counted(len(proof.unsupported), "fault")
     lines = [*rows, BLANK, say((headline(proof), VERDICTS[worst(each.verdict for each in proof.drills)].style))]

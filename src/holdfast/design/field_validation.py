@@ -1,4 +1,4 @@
-"""Data against a model: the model's value, without what is faulty, and every fault in words."""
+"""Each field by itself against its model, with every fault in words. Rules between fields: `cross_field_rules`."""
 
 import json
 from collections.abc import Iterable, Mapping

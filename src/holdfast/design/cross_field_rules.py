@@ -1,0 +1,81 @@
+"""Rules between the fields of ``cluster.yaml``: addresses, the hosts of layers, promises. For sites: `sites`."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+from holdfast.design.document import Document, HostEntry
+from holdfast.design.errors import did_you_mean
+from holdfast.design.validation_messages import FieldError
+from holdfast.model.grouping import grouped
+from holdfast.model.spec import Durability
+
+Addresses = Mapping[str, str]
+
+
+def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+    """Yield what does not fit together in a document; ``data``: as it was written."""
+    for key in ("hosts", "layers"):
+        if data.get(key) == {}:
+            yield FieldError((key,), f"{key} is empty", f"a cluster needs at least one {key[:-1]}")
+    addresses = addresses_of(document)
+    network = network_of(document.network, addresses)
+    if document.network not in (None, network):
+        yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
+    for address, (owner, *others) in grouped((address, name) for name, address in addresses.items()).items():
+        message = f"duplicate address {address}: host {owner} has it already"
+        yield from (FieldError(("hosts", name, "address"), message, "every host has its own") for name in others)
+    if not document.sites:
+        yield from misplaced(network, document.network is not None, addresses)
+    if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
+        message = "rpo 0 contradicts durability performance, which may lose the last commits at a failover"
+        yield FieldError(("promises", "rpo"), message, "remove rpo, or choose durability availability or protection")
+
+
+def addresses_of(document: Document) -> Addresses:
+    """Return the address of each host, in whichever form it is written."""
+    return {name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()}
+
+
+def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:
+    """Return the network of the cluster: the one given, when a host is in it, else the /24 of most hosts.
+
+    In a good file that is the /24 of every host; in another one the stranger is found, and not all others.
+    """
+    if given is not None and (not addresses or any(IPv4Address(each) in given for each in addresses.values())):
+        return given
+    found = Counter(IPv4Network(f"{addresses[name]}/24", strict=False) for name in sorted(addresses))
+    return found.most_common(1)[0][0] if found else IPv4Network("192.0.2.0/24")
+
+
+def misplaced(network: IPv4Network, given: bool, addresses: Addresses) -> Iterator[FieldError]:
+    """Yield a fault for every address that is not one of a host in the network."""
+    for name, text in sorted(addresses.items()):
+        address, path, subject = IPv4Address(text), ("hosts", name, "address"), f"address {text} of host {name}"
+        if address not in network:
+            yield FieldError(path, f"{subject} is outside the network {network}", _wider(given, addresses))
+        elif address in (network.network_address, network.broadcast_address):
+            kind = "network" if address == network.network_address else "broadcast"
+            yield FieldError(path, f"{subject} is the {kind} address of {network}", "take another one")
+
+
+def _wider(given: bool, addresses: Addresses) -> str:
+    if given:
+        return "every host must lie inside network"
+    low, high = min(map(IPv4Address, addresses.values())), max(map(IPv4Address, addresses.values()))
+    bits = (int(low) ^ int(high)).bit_length()
+    if bits > 24:
+        return "all hosts must share one network"
+    return f"by default it is the /24 of the hosts; write network: {IPv4Network((int(low), 32 - bits), strict=False)}"
+
+
+def unknown_hosts(layer: str, hosts: tuple[str, ...], known: frozenset[str]) -> Iterator[FieldError]:
+    """Yield a fault for every host of a layer that the document does not know, or that is listed twice."""
+    for index, name in enumerate(hosts):
+        path = ("layers", layer, "hosts", index)
+        if name not in known:
+            message = f"host {name!r} of layer {layer} is not in hosts"
+            yield FieldError(path, message, did_you_mean(name, known), about=name)
+        elif name in hosts[:index]:
+            yield FieldError(path, f"host {name} is listed twice in layer {layer}", "remove one")
