@@ -33,8 +33,8 @@ class Customers:
     Afterwards: the gaps they saw, and the account of their orders, all of them read back.
     """
 
-    def __init__(self, url: str, authority: Path, reads_per_s: float, writes_per_s: float) -> None:
-        self._url, self._authority = url, authority
+    def __init__(self, url: str, authority: Path, reads_per_s: float, writes_per_s: float, domain: str = "") -> None:
+        self._url, self._authority, self._domain = url, authority, domain
         pace = CustomerPace(reads_per_s=reads_per_s, writes_per_s=writes_per_s)
         self._pace = LoadPace(customers=pace, order_reads_per_s=0.0)
         self._loop = asyncio.new_event_loop()
@@ -163,7 +163,7 @@ class Customers:
 
     async def _open(self) -> None:
         go_first()
-        self._door = HttpDoor(self._url, self._authority)
+        self._door = HttpDoor(self._url, self._authority, name=self._domain)
         self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
         self._begun_s = time.monotonic()

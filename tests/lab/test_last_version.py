@@ -12,15 +12,17 @@ from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
 from lab.cluster import IGNORED, ROOT, LabCluster, spec_of
+from lab.customers import Customers
 from lab.installed import from_commit, run
 from lab.measurements import Measured
-from lab.tills import LAYERS, clients, losses, open_tills, stock
+from lab.tills import LAYERS, POSTGRES, clients, losses, open_tills, stock
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 RELEASED = re.compile(r"^## (\S+) \(\d.*\n\nCommit `([0-9a-f]{40})`", re.MULTILINE)
 # The last commit whose programs on servers did not stand on `host/`.
 BEFORE_THE_LIBRARY = "abc770fdd3b25f5f716d694e5046a87a93dbc76f"
+SHOP_DOMAIN = "shop.example.org"
 UPKEEP = "  backup: {}\n  metrics: {}\n  logs: {}\n"
 
 
@@ -55,7 +57,7 @@ def old_with_everything(tmp_path: Path) -> Iterator[LabCluster]:
     folder = tmp_path / "old"
     holdfast = from_commit(folder, BEFORE_THE_LIBRARY)
     shutil.copytree(ROOT / "tests/data/till", folder / "till", ignore=IGNORED)
-    layers = f"{LAYERS}{UPKEEP}  app: {{domains: [shop.example.org], database: database, "
+    layers = f"{LAYERS}{UPKEEP}  app: {{domains: [{SHOP_DOMAIN}], database: database, "
     with built_by(holdfast, folder, spec_of("earlier", "10.87.3").replace("  app: {", layers)) as cluster:
         open_tills(cluster)
         run(folder, holdfast, "backup", "run", "-y")
@@ -105,16 +107,26 @@ def test_the_plan_names_every_interruption_of_a_takeover(old: LabCluster, measur
 
 
 def test_every_layer_is_taken_over_under_orders(old_with_everything: LabCluster, measured: Measured) -> None:
+    """Patroni restarts, so PostgreSQL switches over once, and refuses new sessions meanwhile.
+
+    The shop connects again, as applications must. PostgreSQL's till does not, so its refusals are only counted.
+    """
     cluster = old_with_everything
     before = stock(cluster)
-    with clients(cluster) as record:
-        print(cluster.holdfast("apply", "-y", timeout_s=1800).stdout)
+    with (
+        clients(cluster) as record,
+        Customers(f"https://{cluster.vip}", cluster.authority, 2, 3, SHOP_DOMAIN) as shop,
+    ):
+        cluster.holdfast("apply", "-y", timeout_s=1800)
         cluster.ready()
         record.wait_until_served()
-    measured("acknowledged", str(record))
-    measured("failed requests", record.refusals.total())
+    measured("failed requests of the shop", shop.failures())
+    measured("its orders, none lost", shop.assert_nothing_lost())
+    measured("acknowledged by the tills", str(record))
+    measured("refused by the tills", record.refusals.total())
     assert losses(cluster, record, before, {}) == []
-    assert not record.refusals
+    assert not shop.failed_requests()
+    assert [each for each in record.refusals if not each.startswith(POSTGRES.engine)] == []
     assert cluster.data("plan")["changes"] == []
     # The new programs can read the repositories of the old ones.
     cluster.holdfast("backup", "prove", "-y", timeout_s=900)
