@@ -155,6 +155,20 @@ def test_a_repository_that_was_away_and_a_dead_leader_leave_no_gap(database: Dat
     cluster.ready()
 
 
+@only("postgres", reason="Galera's flow control lets no member lag, and its backup waits for no other")
+def test_replicas_that_lag_do_not_fail_a_backup(database: Database) -> None:
+    cluster, leader = database.cluster, database.leader()
+    replicas = [host for host in cluster.hosts if host != leader]
+    for host in replicas:
+        database.sql("SELECT pg_wal_replay_pause()", host)
+    try:
+        cluster.holdfast("backup", "run", "-y", timeout_s=COMMAND_S)
+        assert {database.sql("SELECT pg_is_wal_replay_paused()", host) for host in replicas} == {"t"}
+    finally:
+        for host in replicas:
+            database.sql("SELECT pg_wal_replay_resume()", host)
+
+
 def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Database, setup: Setup) -> None:
     with setup.clients(database) as clients:
         clients.go_on()

@@ -165,16 +165,20 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     if not any(found["archive"] for found in info(OWN, stanza, number)):
         pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     begun = time.monotonic()
-    argv = (f"--repo={number}", f"--type={kind}", "backup")
+    argv: tuple[str, ...] = (f"--repo={number}", f"--type={kind}", "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
         reachable_settings(OWN, stanza).write(file, space_around_delimiters=False)
         file.flush()
         try:
             pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
         except Failed as error:
-            if "do not match stanza" not in str(error):
+            if "do not match stanza" in str(error):
+                # The database was initialised again. The backups of the old one expire like any others.
+                pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
+            elif "timeout before standby" in str(error):
+                # `backup-standby=prefer` turns to the leader when no replica answers, but not when one lags.
+                argv = ("--backup-standby=n", *argv)
+            else:
                 raise
-            # The database was initialised anew. The backups of the old one expire like any others.
-            pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
             pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
     print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
