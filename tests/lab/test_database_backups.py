@@ -100,7 +100,9 @@ def switch_over(cluster: LabCluster, times: int) -> None:
 
 def make_table(database: Database, name: str) -> None:
     beside, values = SETUPS[database.engine].beside.format(name), ", ".join(f"({each})" for each in range(ROWS))
-    make = f"CREATE TABLE {name} (id INT PRIMARY KEY); INSERT INTO {name} VALUES {values}"
+    # A named foreign key, as frameworks make them: a table beside this one must not claim the name too.
+    columns = f"id INT PRIMARY KEY, parent INT, CONSTRAINT {name}_parent FOREIGN KEY (parent) REFERENCES {name} (id)"
+    make = f"CREATE TABLE {name} ({columns}); INSERT INTO {name} (id) VALUES {values}"
     database.sql(f"DROP TABLE IF EXISTS {name}, {beside}; {make}")
 
 

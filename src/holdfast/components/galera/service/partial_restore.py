@@ -60,12 +60,22 @@ def restore_table(copy: Path, database: str, table: str) -> str:
     sql(LIVE, f"CREATE DATABASE IF NOT EXISTS {identifier(database)}")
     # A table gets its name when it is complete: half of one would pass for it after a power cut.
     sql(copy, f"SET foreign_key_checks = 0; RENAME TABLE {old} TO {loading}")
+    if name != table:
+        drop_foreign_keys(copy, database, LOADING)
     if has_tables(database, LOADING):
         sql(LIVE, f"DROP TABLE {loading}")
     load(copy, database, LOADING)
     sql(LIVE, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
     rows = sql(LIVE, f"SELECT count(*) FROM {new}")  # noqa: S608
     return f"{database}.{name} is there, with {rows} rows"
+
+
+def drop_foreign_keys(copy: Path, database: str, table: str) -> None:
+    """Drop a table's foreign keys in the copy: their names are unique in a database, and the living table has them."""
+    where = f"CONSTRAINT_SCHEMA = {quoted(database)} AND TABLE_NAME = {quoted(table)}"
+    query = f"SELECT CONSTRAINT_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {where}"  # noqa: S608
+    for key in sql(copy, query).splitlines():
+        sql(copy, f"ALTER TABLE {identifier(database, table)} DROP FOREIGN KEY {identifier(key)}")
 
 
 def load(copy: Path, database: str, table: str = "") -> None:
