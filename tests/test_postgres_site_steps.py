@@ -1,13 +1,14 @@
 """What a PostgreSQL member does for a term: when it fences its site, follows the other one, or takes over."""
 
 import json
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service import site
+from holdfast.components.postgres.service import remote_archive, site
 from holdfast.host import sites
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
@@ -161,3 +162,28 @@ def test_patroni_starts_only_at_a_site_that_is_in_charge_or_fenced(
     north.has(WRITING)
     (tmp_path / "IN_CHARGE").touch()
     assert site.is_prepared(north.member)
+
+
+@pytest.mark.parametrize(
+    ("here", "fetched"),
+    [
+        pytest.param({}, True, id="missing"),
+        pytest.param({(1, 5): 5}, True, id="being received"),
+        pytest.param({(1, 5): 5, (1, 6): 2}, True, id="the next one is recycled"),
+        pytest.param({(1, 5): 1, (1, 6): 6}, True, id="it is recycled itself"),
+        pytest.param({(1, 5): 5, (2, 6): 6}, True, id="another timeline goes on"),
+        pytest.param({(1, 5): 5, (1, 6): 6}, False, id="complete"),
+    ],
+)
+def test_a_segment_that_is_complete_here_is_not_fetched_from_the_other_site(
+    north: North, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, here: dict[tuple[int, int], int], fetched: bool
+) -> None:
+    """``here``: by timeline and number, the segment whose WAL a file holds."""
+    (wal := tmp_path / "data/pg_wal").mkdir(parents=True)
+    for (timeline, number), holds in here.items():
+        (wal / f"{timeline:08X}{number:016X}").write_bytes(bytes(8) + (holds << 24).to_bytes(8, sys.byteorder))
+    member = replace(north.member, facts=replace(north.member.facts, segment_mb=16))
+    monkeypatch.setattr(sites, "view", lambda: view(THEIRS, replace(WRITER, details=HISTORY | {"oldest": 9 << 24})))
+    monkeypatch.setattr(remote_archive, "fetch", lambda *_: north.deeds.append("fetch"))
+    assert site.fetch(member, f"{1:08X}{5:016X}", tmp_path / "segment") is fetched
+    assert north.deeds == ["fetch"] * fetched

@@ -5,11 +5,14 @@ a key to the other site's backups, with which it could delete them.
 """
 
 import base64
+import sys
+from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.errors import Failed
 
 from .facts import Facts
+from .heartbeat import start_of
 from .roles import read_roles
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
 
@@ -50,6 +53,19 @@ def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
     server = f"host={address} port={facts.port} dbname=postgres user={role} connect_timeout=10"
     tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
     return f"{server} {tls}", {"PGPASSWORD": password}
+
+
+def is_complete_here(facts: Facts, name: str) -> bool:
+    """Tell whether this member has all of a segment: it has begun to receive the next one of the same timeline.
+
+    A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
+    """
+    begun = set()
+    for path in Path(facts.data, "pg_wal").glob(name[:8] + "[0-9A-F]" * 16):
+        with suppress(FileNotFoundError), path.open("rb") as file:
+            if (lsn := int.from_bytes(file.read(16)[8:], sys.byteorder)) == start_of(path.name, facts):
+                begun.add(lsn)
+    return begun >= {start_of(name, facts), start_of(name, facts) + facts.segment_mb * 2**20}
 
 
 def fetch(facts: Facts, address: str, name: str, path: Path) -> None:

@@ -252,6 +252,9 @@ def fetch(member: Member, name: str, path: Path) -> bool:
         return False
     if start_of(name, member.facts) >= standby.history(far[writer]).oldest:
         return False
+    # After a start PostgreSQL asks the archive first, for every segment since its last restartpoint.
+    if remote_archive.is_complete_here(member.facts, name):
+        return False
     remote_archive.fetch(member.facts, member.far[writer], name, path)
     return True
 
