@@ -1,11 +1,13 @@
 """Two sites in the file, in the design, and in what the operator is told."""
 
 import json
+import re
 from dataclasses import asdict, replace
 from functools import cache
 
 import pytest
 
+from holdfast.components.haproxy.build import CONFIG, SESSIONS_PROGRAM, build
 from holdfast.components.postgres.service import standby
 from holdfast.design.cluster_status import judge
 from holdfast.design.design import Design, make_design
@@ -14,6 +16,7 @@ from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.transition import keeps_sites
 from holdfast.model.member import Member
+from holdfast.model.parts import File
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.site_state import Message, Report, SiteView, Term
 from holdfast.model.spec import Spec
@@ -49,6 +52,16 @@ def test_a_member_sees_its_own_site_as_the_cluster() -> None:
     assert (north.spec.entry.vip, south.spec.entry.vip) == ("10.91.0.100", None)
     assert south.spec.layers["edge"].hosts == ("z",)
     assert south.spec.at("north") == north.spec
+
+
+def test_checks_of_the_other_site_have_a_second_to_connect_and_local_ones_stay_fast() -> None:
+    parts = build(design().contexts[Member("haproxy", "a")])
+    files = {each.path: each.content for each in parts if isinstance(each, File)}
+    farm = files[CONFIG].partition("\nbackend sql_leader\n")[2].partition("\nfrontend")[0]
+    near, _, far = farm.partition("default-server inter 1000ms fastinter 1000ms downinter 1000ms")
+    assert [re.findall(r"^ +server (\w) ", each, re.MULTILINE) for each in (near, far)] == [["a", "b", "c"], ["z"]]
+    assert "timeout connect 1000ms" in farm
+    assert "CONNECT_MS = 1050" in files[SESSIONS_PROGRAM], "no session may still be connecting when all end"
 
 
 @pytest.mark.slow

@@ -28,6 +28,8 @@ SERVERS_PROGRAM = "/etc/haproxy/servers.lua"
 STATISTICS = "/run/haproxy/statistics.sock"
 # On one site a connection takes 1 ms; a dead host does not answer at all.
 CONNECT_MS = 250
+# For the leader at two sites. HAProxy counts a check's TLS handshake as connecting: three round trips.
+FAR_CONNECT_MS = 1000
 # Longer than a database or a cache takes to have another leader.
 WAIT_MS = 5000
 
@@ -148,7 +150,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(TLS, mode=0o700),
         _tls_file("ca.crt", value("pki/ca.crt")),
         *(_for_metrics(context.host.name) if context.spec.of_kind("metrics") else ()),
-        File(SESSIONS_PROGRAM, _sessions(), unit=UNIT, effect=Effect.RELOAD),
+        File(SESSIONS_PROGRAM, _sessions(context.spec), unit=UNIT, effect=Effect.RELOAD),
         *(_for_visitors() if edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(
@@ -186,9 +188,10 @@ def _for_metrics(host: str) -> tuple[File, ...]:
     return _tls_file("host.pem", own, secret=True), _tls_file("clients.crt", value("pki/ca/metrics.crt"))
 
 
-def _sessions() -> str:
+def _sessions(spec: Spec) -> str:
     # A connection that was begun just before has failed by then, too.
-    return render(__package__, "sessions.lua.j2", wait_ms=WAIT_MS, connect_ms=CONNECT_MS + 50)
+    connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
+    return render(__package__, "sessions.lua.j2", wait_ms=WAIT_MS, connect_ms=connect_ms + 50)
 
 
 def _configuration(context: Context) -> str:
@@ -198,6 +201,7 @@ def _configuration(context: Context) -> str:
         tls=TLS,
         sessions_program=SESSIONS_PROGRAM,
         connect_ms=CONNECT_MS,
+        far_connect_ms=FAR_CONNECT_MS,
         wait_ms=WAIT_MS,
         statistics=STATISTICS,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",
