@@ -88,9 +88,11 @@ def restore(name: str, target: str, missing: bool) -> None:
     if target == UNDO and name not in undo:
         raise Failed(f"the files of {name} were never restored here")
     until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
-    found = newest_of(name, listings(settings().places), until, undo=target == UNDO)
+    answers = listings(settings().places)
+    found = newest_of(name, answers, until, undo=target == UNDO)
     if found is None:
-        raise Failed(f"no backup of the files of {name} on this host is that old")
+        errors = "".join(f"; {each.error}" for each in answers if each.error)
+        raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
     repository, backup = found
     # What an interrupted restore has left is not worth returning to; nor is what is there already.
     if progress().unfinished != name:
@@ -209,9 +211,9 @@ def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> N
     os.close(writer)
     with os.fdopen(reader, errors="replace") as output:
         why = output.read()
-    os.waitpid(child, 0)
-    if why:
-        raise Failed(f"the files cannot be put in place: {why}")
+    # The owner may kill it, and so may the kernel when memory is short.
+    if os.waitpid(child, 0)[1] or why:
+        raise Failed(f"the files cannot be put in place: {why or 'the process that moves them was killed'}")
 
 
 def move_in(folder: Path, gone: list[str], missing: bool) -> None:

@@ -1,0 +1,85 @@
+"""Restoring an application's files, with the real restic: undo, what is refused, and a restore that was cut off."""
+
+import os
+import shutil
+import signal
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.restic.service import progress, repository, restoring, settings
+from holdfast.components.restic.service.backups import back_up
+from holdfast.host import records
+from holdfast.host.errors import Failed
+from test_all_lost import WITH_RESTIC, read, write
+
+pytestmark = [pytest.mark.slow]
+
+
+@pytest.fixture
+def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The folder of an application, with one backup that has the file "old". Now it has only "new"."""
+    paths = {settings: "SETTINGS", progress: "LOCK KNOWN PROGRESS", repository: "KEY CACHE"}
+    for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
+        monkeypatch.setattr(module, name, tmp_path / name)
+    (tmp_path / "KEY").write_text("the key of the backups")
+    folder, place = tmp_path / "uploads", settings.Repository("b", str(tmp_path / "repository"))
+    own = settings.Application((str(folder),), "app-of-a-test")
+    records.write(tmp_path / "SETTINGS", settings.Settings("a", 7, (place,), {"app": own}))
+    repository.restic(place, "init")
+    write(folder, old="1")
+    assert back_up(["app"], [place], wait=repository.SHORT_LOCK_WAIT) == {}
+    write(folder, new="2")
+    return folder
+
+
+def fail(*_: object) -> None:
+    raise Failed("the disk is full")
+
+
+@WITH_RESTIC
+def test_a_restore_can_be_undone_also_after_it_was_cut_off_and_given_twice_more(uploads: Path) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(restoring, "restore_folders", fail)
+        with pytest.raises(Failed, match="full"):
+            restoring.restore("app", "latest", missing=False)
+    write(uploads, old="")
+    for _ in range(2):
+        restoring.restore("app", "latest", missing=False)
+        assert read(uploads) == {"old": "1"}
+    restoring.restore("app", repository.UNDO, missing=False)
+    assert read(uploads) == {"new": "2"}
+
+
+@WITH_RESTIC
+def test_only_what_is_missing_is_restored_if_the_present_files_cannot_be_saved(
+    uploads: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restoring, "back_up", lambda *_, **__: {"b": "the disk is full"})
+    with pytest.raises(Failed, match="nothing was changed: the disk is full"):
+        restoring.restore("app", "latest", missing=False)
+    assert read(uploads) == {"new": "2"}
+    restoring.restore("app", "latest", missing=True)
+    assert read(uploads) == {"old": "1", "new": "2"}
+
+
+@WITH_RESTIC
+def test_without_a_fitting_backup_nothing_is_changed(uploads: Path, tmp_path: Path) -> None:
+    refused = {
+        ("other", "latest"): "no files of other on this host",
+        ("app", repository.UNDO): "never restored here",
+        ("app", "2020-01-01T00:00:00+00:00"): "is that old",
+    }
+    for (name, target), why in refused.items():
+        with pytest.raises(Failed, match=why):
+            restoring.restore(name, target, missing=False)
+    shutil.rmtree(tmp_path / "repository")
+    with pytest.raises(Failed, match="b has no repository"):
+        restoring.restore("app", "latest", missing=False)
+    assert read(uploads) == {"new": "2"}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as a folder's owner")
+def test_files_are_not_called_restored_when_the_process_that_moves_them_is_killed(tmp_path: Path) -> None:
+    with pytest.raises(Failed, match="was killed"):
+        restoring.as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
