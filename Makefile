@@ -25,13 +25,13 @@ check: ## the fast loop: lint, types, pure tests
 fix: ## repair what a machine can repair
 	@scripts/fix
 
-docs: ## write generated pages and golden files anew
+docs: ## rewrite generated pages and golden files
 	@scripts/docs
 
 lock: ## renew the list of packages that are installed, with their hashes
 	@scripts/lock
 
-bench: ## measure what failures cost customers, and write docs/measured.md anew (four hours)
+bench: ## measure what failures cost customers, and rewrite docs/measured.md (four hours)
 	@scripts/bench
 
 clean: ## remove every lab: machines, bridges, nft tables, mounts, images

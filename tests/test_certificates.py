@@ -234,7 +234,7 @@ def test_an_apply_renews_what_the_host_could_not(host: Host) -> None:
     host.apply(now() - timedelta(days=61))
     found = host.look()["states"]
     assert found["certificate:pki/host/a"]["why"].startswith("ends ")
-    assert found[f"file:{host.folder}/host.pem"]["why"] == "its certificate is made anew"
+    assert found[f"file:{host.folder}/host.pem"]["why"] == "its certificate is reissued"
     host.apply()
     assert host.days_left() >= 89
 

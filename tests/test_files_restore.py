@@ -1,7 +1,6 @@
 """Restoring an application's files, with the real restic: undo, what is refused, and a restore that was cut off."""
 
 import os
-import shutil
 import signal
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from holdfast.host import records
 from holdfast.host.errors import Failed
 from test_all_lost import WITH_RESTIC, read, write
 
-pytestmark = [pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -73,8 +72,8 @@ def test_without_a_fitting_backup_nothing_is_changed(uploads: Path, tmp_path: Pa
     for (name, target), why in refused.items():
         with pytest.raises(Failed, match=why):
             restoring.restore(name, target, missing=False)
-    shutil.rmtree(tmp_path / "repository")
-    with pytest.raises(Failed, match="b has no repository"):
+    (tmp_path / "KEY").write_text("another key")
+    with pytest.raises(Failed, match=r"that old; b: .*wrong password"):
         restoring.restore("app", "latest", missing=False)
     assert read(uploads) == {"new": "2"}
 

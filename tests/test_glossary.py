@@ -12,6 +12,7 @@ RETIRED = {
     r"patience": "timeout",
     # In quotes it is the name under which earlier audits were saved.
     r'(known|security) holes?\b(?!")': "vulnerability",
+    r"\banew\b": "again, or a verb with re-",
     r"trial restore": "restore test",
     r"give_back|giving\.py": "partial restore",
     r"\bforesee\(": "weaknesses",

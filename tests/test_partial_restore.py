@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.galera.service import partial_restore as mariadb
+from holdfast.components.galera.service.binlog_files import LOADING
 from holdfast.components.postgres.service import partial_restore as postgres
 from holdfast.host.errors import Failed
 
@@ -120,10 +121,10 @@ def mariadb_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *tables: str) 
 def test_a_mariadb_table_gets_a_free_name_when_it_is_complete(
     monkeypatch: pytest.MonkeyPatch, sent: list[str], there: tuple[str, ...], name: str
 ) -> None:
-    mariadb_has(monkeypatch, sent, mariadb.LOADING, *there)
+    mariadb_has(monkeypatch, sent, LOADING, *there)
     mariadb.restore_table(COPY, "app", "orders")
     before, after = sent[sent.index("load") - 1], sent[sent.index("load") + 1]
-    assert [before] == [each for each in sent if "DROP" in each] == [f"DROP TABLE `app`.`{mariadb.LOADING}`"]
+    assert [before] == [each for each in sent if "DROP" in each] == [f"DROP TABLE `app`.`{LOADING}`"]
     assert after.endswith(f" TO `app`.`{name}`")
     assert ("no key" in sent) is bool(there)
 

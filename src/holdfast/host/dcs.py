@@ -30,7 +30,7 @@ class Gateway:
     """The members of a dcs, asked in turn: one that gave no answer is asked last from then on. For one thread.
 
     ``endpoints``: host:port, the nearest first. ``path``: where the gateway begins. ``context``: called for each
-    connection, so that it may read certificates anew. ``stays``: a connection is kept for the next question.
+    connection, so that it may read certificates again. ``stays``: a connection is kept for the next question.
     """
 
     def __init__(

@@ -75,7 +75,7 @@ def state_fault(repository: str, upload: Mapping[str, Any]) -> str:
         # While a server keeps a state, `join` takes that one and asks no storage.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to go on with them, "
-            "reinstall the servers and run holdfast join in a fresh folder; to start anew, use another repository"
+            "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"
         )
     why = upload.get("why")
     return f"{repository} lacks the cluster's state, with the key of the backups: {why}" if why else ""

@@ -11,7 +11,7 @@ from holdfast.model.logs import LogLine
 
 # What follows within so long belongs to the same outage. A machine or process that fails or is silent after a shorter
 # pause begins another one: that is told at once.
-APART, ANEW = timedelta(seconds=60), timedelta(seconds=15)
+APART, NEW_CAUSE_AFTER = timedelta(seconds=60), timedelta(seconds=15)
 # A host that writes nothing for so long while others cannot hear it stands still; one that writes is cut off.
 STILL = timedelta(seconds=6)
 # The first words of a journal after a start, and the last before an orderly end.
@@ -60,7 +60,7 @@ def _outages(found: list[Reported]) -> list[tuple[Reported, list[Reported]]]:
     """Return the events between two long pauses that have a cause among them, each time with where they began."""
     groups: list[list[Reported]] = []
     for part in _parts(found):
-        pause = ANEW if any(each.rank <= Rank.SILENCE for each in part) else APART
+        pause = NEW_CAUSE_AFTER if any(each.rank <= Rank.SILENCE for each in part) else APART
         if not groups or part[0].event.at - groups[-1][-1].event.at > pause:
             groups.append([])
         groups[-1] += part
@@ -72,7 +72,7 @@ def _parts(found: list[Reported]) -> Iterator[list[Reported]]:
     """Yield the events between two short pauses."""
     part: list[Reported] = []
     for each in found:
-        if part and each.event.at - part[-1].event.at > ANEW:
+        if part and each.event.at - part[-1].event.at > NEW_CAUSE_AFTER:
             yield part
             part = []
         part.append(each)

@@ -20,7 +20,7 @@ UNITS = "/etc/systemd/system"
 # So long a job may take to end that was waited for in vain, and to write down how it went, on a busy host, too.
 # So long a restart may take that has nobody to wait for.
 JOB_STOP_S, RESTART_S = 30, 120
-# The longest pause before a worker that ends again and again is started anew.
+# The longest pause before a worker that ends again and again is restarted.
 PAUSE_MAX = "1min"
 
 
@@ -148,7 +148,7 @@ def _timer(layer: Layer, name: str) -> str:
 def _certificates(host: str, folder: str) -> Iterator[Part]:
     names = {"ca.crt": "pki/ca/dcs.crt", "host.crt": f"pki/dcs/{host}.crt", "host.key": f"pki/dcs/{host}.key"}
     for name, content in names.items():
-        # Read anew for each connection.
+        # Read again for each connection.
         yield File(f"{folder}/{name}", value(content), mode=0o600, sensitive=name.endswith("key"))
 
 

@@ -47,7 +47,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificates(host: str) -> tuple[Part, ...]:
-    # etcd reads its certificate and key anew at every handshake, so their rotation needs nothing; the CA is
+    # etcd reads its certificate and key again at every handshake, so their rotation needs nothing; the CA is
     # read once, at the start.
     return (
         File(f"{TLS}/ca.crt", value("pki/ca/dcs.crt"), unit=UNIT, effect=Effect.RESTART),

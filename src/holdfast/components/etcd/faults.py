@@ -81,8 +81,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "etcd-store",
             "write noise over the store of the member on {hosts}",
             "dcs_follower",
-            "the member puts its store aside and joins anew; nobody notices",
-            "the store of etcd on {hosts} was damaged; it joined the others anew, without it",
+            "the member puts its store aside and rejoins; nobody notices",
+            "the store of etcd on {hosts} was damaged; it rejoined the others, without it",
             on_each_member(known, _damage),
             ("D7",),
         ),
@@ -126,11 +126,11 @@ def _damage(context: Context) -> Injection:
 
 
 def read_damage(output: Output) -> str:
-    """Read the journal: the member says so before it joins anew."""
+    """Read the journal: the member says so before it rejoins."""
     return next((line for line in output.stdout.splitlines() if "is damaged: put aside" in line), "")
 
 
 def _expire(context: Context) -> Injection:
-    # It reads its certificate anew at every handshake: nothing to reload.
+    # It reads its certificate again at every handshake: nothing to reload.
     files = f"{TLS}/host.crt", f"{TLS}/host.key"
     return expire_certificate(context.host.name, *files, (), f"{context.host.address}:{CLIENT_PORT}")

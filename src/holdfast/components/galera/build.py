@@ -217,7 +217,7 @@ def _group_options(host: Host) -> str:
         "socket.ssl_cert": f"{TLS}/group/host.crt",
         "socket.ssl_key": f"{TLS}/group/host.key",
         "gmcast.listen_addr": f"ssl://{host.address}:{GROUP_PORT}",
-        # Who joins a cluster that has just gone asks anew soon.
+        # Who joins a cluster that has just gone asks again soon.
         "pc.wait_prim_timeout": "PT15S",
         # Any member that dies holds up all commits until the others agree that it is gone, 1.5 s after its last word.
         "evs.keepalive_period": "PT0.25S",
@@ -282,6 +282,6 @@ def switchover(context: Context, to_host: str) -> Task:
         tool(SWITCHOVER, *((to_host,) if to_host else ())),
         what=f"switchover: {context.member.name} gives the writes to {to_host or 'another member'}",
         why="every member has all changes, so routers only lead clients to another one",
-        interrupts="sessions end after what they are at, 2.5 s later at the most, and are opened anew",
+        interrupts="sessions end after what they are at, 2.5 s later at the most, and are reopened",
         pending=leaves(context.member, "writer"),
     )

@@ -109,7 +109,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificate(host: str) -> Iterator[Part]:
-    """Yield the files in which it looks for its certificate, anew for each connection."""
+    """Yield the files in which it looks for its certificate, again for each connection."""
     contents = {"ca": f"pki/ca/{PURPOSE}.crt", "pem": f"pki/{PURPOSE}/{host}.crt", "key": f"pki/{PURPOSE}/{host}.key"}
     for kind, content in contents.items():
         yield File(f"/etc/ssl/glusterfs.{kind}", value(content), mode=0o600, sensitive=kind == "key")

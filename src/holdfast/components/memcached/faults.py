@@ -25,7 +25,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "memcached-flush",
             "empty the cache on {hosts} at once",
             "everyone",
-            "customers are served within the promised time, though everything is made anew",
+            "customers are served within the promised time, though everything is recreated",
             "the cache on {hosts} was emptied: every first request for a key is a miss",
             on_each_host(addresses, lambda host: _flush(host, addresses[host])),
             ("H2",),

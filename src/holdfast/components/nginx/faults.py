@@ -20,7 +20,7 @@ _TEST_AND_ASK = """
 nginx -t 2>&1
 systemctl is-active "$1"
 """
-# A full disk of 64 KiB over the logs, and the log opened anew there.
+# A full disk of 64 KiB over the logs, and the log reopened there.
 _FILL = """
 set -eu
 mountpoint --quiet "$1" || mount -t tmpfs -o size=64k,mode=755 drill "$1"

@@ -81,7 +81,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificates(host: str, user: str) -> Iterable[Part]:
-    # The server reads them anew at a reload, and whoever connects at each start.
+    # The server reads them again at a reload, and whoever connects at each start.
     for name, content in (
         ("ca.crt", "pki/ca/archive.crt"),
         ("host.crt", f"pki/archive/{host}.crt"),

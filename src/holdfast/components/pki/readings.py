@@ -5,7 +5,7 @@ from datetime import datetime
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
 
-# The authority lives for ten years; only an apply can sign it anew, and does so when two are left.
+# The authority lives for ten years; only an apply can sign it again, and does so when two are left.
 WARN_AUTHORITY_DAYS = 365
 
 

@@ -40,7 +40,7 @@ _SILENT = {
     "BEGIN", "COMMIT", "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# PostgreSQL 18 can have them in its dumps. They are made anew when all is loaded.
+# PostgreSQL 18 can have them in its dumps. They are recreated when all is loaded.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
 _OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _PART + rb")\s*$", re.IGNORECASE)
 # Only a superuser may make some of these, and other things of a dump seldom need them.

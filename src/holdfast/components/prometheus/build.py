@@ -64,7 +64,7 @@ def build(context: Context) -> tuple[Part, ...]:
 
 
 def _certificates(host: str, serves: bool) -> Iterable[Part]:
-    # Read anew for each connection.
+    # Read again for each connection.
     yield File(f"{TLS}/host.crt", value(f"pki/host/{host}.crt"))
     yield _secret(f"{TLS}/host.key", f"pki/host/{host}.key")
     clients = File(f"{TLS}/clients.crt", value("pki/ca/metrics.crt"))

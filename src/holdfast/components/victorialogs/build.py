@@ -50,7 +50,7 @@ def build(context: Context) -> tuple[Part, ...]:
         User(NAME),
         Directory(FOLDER),
         Directory(f"{FOLDER}/tls"),
-        # Read anew every second.
+        # Read again every second.
         File(f"{FOLDER}/tls/ca.crt", value("pki/ca.crt")),
         File(f"{FOLDER}/tls/host.crt", value(f"pki/host/{host.name}.crt")),
         File.private(f"{FOLDER}/tls/host.key", value(f"pki/host/{host.name}.key"), NAME),

@@ -107,7 +107,7 @@ def write_files(ledger: Ledger, member: str, parts: list[Data]) -> None:
             keep_former(Path(part["path"]))
         ledger["files"][part["path"]] = {"sha256": text_digest(contents[part["path"]]), "member": member}
         if has_certificate(part):
-            # The server writes it anew at each renewal.
+            # The server rewrites it at each renewal.
             ledger["files"][part["path"]]["part"] = part
     write_ledger(ledger)
     for part in parts:
@@ -199,7 +199,7 @@ def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[s
 
 
 def read_units_anew(names: list[str], changed: list[str]) -> None:
-    """Let systemd read its units anew when it has to, also for an apply that was cut off before it did.
+    """Let systemd read its units again when it has to, also for an apply that was cut off before it did.
 
     That takes a third of a second, or more on a busy server. So does disabling a unit with an old init script (done
     twice by Debian's tool), even one that is disabled.

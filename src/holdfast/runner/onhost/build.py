@@ -113,7 +113,7 @@ def have(packages: list[str]) -> None:
 
 
 def debian(packages: list[str], home: str) -> Path:
-    """Return a directory with a Debian that has these packages; it is made anew every two weeks. Raises Failed.
+    """Return a directory with a Debian that has these packages; it is recreated every two weeks. Raises Failed.
 
     Each application has its own: what its packages leave there is in no other one's next release.
     """
@@ -284,7 +284,7 @@ def shell(root: Path, folder: str, lines: list[str], environment: Data, search: 
 def follow(argv: list[str], what: str) -> None:
     """Run a command to its end, telling the last that it wrote. Raises Failed with its last lines.
 
-    When nobody listens any more, the command is ended: the next operator begins anew.
+    When nobody listens any more, the command is ended: the next operator starts over.
     """
     try:
         with commands.started(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:

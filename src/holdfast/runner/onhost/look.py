@@ -52,7 +52,7 @@ def answer(request: Data) -> Data:
         own = of.pop("certificate", [])
         wanted |= {str(path) for part in own for path in paths_of(part["name"])}
         certificates = look_certificates(own)
-        facts["anew"] = {part["name"] for part in own if certificates[part["key"]]}
+        facts["reissued"] = {part["name"] for part in own if certificates[part["key"]]}
         extra = {path: files.digest_of(Path(path)) for path in ledger["files"] if path not in wanted}
         still = [part for kind, each in of.items() if kind != "unit" for part in each]
         states = certificates | {part["key"]: looked(part, facts) for part in still}
@@ -150,8 +150,8 @@ def look_file(part: Data, facts: Data) -> Data:
         file.seek(0)
         data = file.read(SHOWN_BYTES + 1)
     names = part.get("certificates", [])
-    if any(name.rpartition(".")[0] in facts["anew"] for name in names):
-        return {"state": "differs", "why": "its certificate is made anew", "sha256": present}
+    if any(name.rpartition(".")[0] in facts["reissued"] for name in names):
+        return {"state": "differs", "why": "its certificate is reissued", "sha256": present}
     if present == (text_digest(filled(part)) if names else part["sha256"]):
         return look_owner(part, status) | {"sha256": present}
     shown = not part["sensitive"] and len(data) <= SHOWN_BYTES

@@ -117,7 +117,7 @@ def add(names: Iterable[str]) -> None:
 
 
 def coming(names: Iterable[str]) -> set[str]:
-    """Return the packages that would be installed anew with some: these, and what they depend on."""
+    """Return the packages that would be newly installed with some: these, and what they depend on."""
     lines = run_apt([*_APT, *_INSTALL, "--simulate", "--", *sorted(names)], 60)
     # "Inst NAME (VERSION …)" is new, "Inst NAME [OLD] (VERSION …)" an update.
     return set(re.findall(r"^Inst (\S+) \(", lines, re.MULTILINE))

@@ -53,7 +53,7 @@ def units_in(package: str) -> set[str]:
 
 
 def file_lists(package: str) -> list[Path]:
-    """Return dpkg's list of the files of a package; written anew at each update."""
+    """Return dpkg's list of the files of a package; rewritten at each update."""
     plain = PACKAGES / f"{package}.list"
     # Only packages that may be installed for several architectures name theirs.
     return [plain] if plain.exists() else list(PACKAGES.glob(f"{package}:*.list"))

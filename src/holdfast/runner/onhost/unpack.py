@@ -86,7 +86,7 @@ def put(piece: Path, file: IO[bytes]) -> None:
                 whole.update(block)
                 fresh.write(block)
             if whole.hexdigest() != piece.name.removesuffix("x"):
-                raise Failed(f"{piece.name} has another content than its name says: build the release anew")
+                raise Failed(f"{piece.name} has another content than its name says: rebuild the release")
 
 
 def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:

@@ -61,7 +61,7 @@ class Store(Gateway):
     """The dcs, as far as it is needed here."""
 
     def __init__(self, settings: Settings) -> None:
-        # Certificates are read anew for each connection.
+        # Certificates are read again for each connection.
         super().__init__(
             settings.endpoints, settings.gateway, lambda: credentials(settings.tls), timeout_s=REQUEST_TIMEOUT_S
         )

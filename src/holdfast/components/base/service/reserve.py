@@ -2,7 +2,7 @@
 """base-reserve check|settle: room on every disk with data, taken by a file that nobody needs.
 
 When a disk is full, the file goes: engines start again, and there is time to remove something. When there is room
-again, the file is made anew. ``check`` says what is due, and what fills the disk; it exits 0 when nothing is.
+again, the file is recreated. ``check`` says what is due, and what fills the disk; it exits 0 when nothing is.
 """
 
 import os

@@ -84,11 +84,11 @@ def upkeep(facts: Facts) -> None:
         commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
 
 
-def archive_binlogs(facts: Facts, history: str, *, anew: bool = False) -> dict[str, Archived]:
-    """Give every repository the binlog that it lacks; return what each has. ``anew``: trust no record of that."""
+def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict[str, Archived]:
+    """Give every repository the binlog that it lacks; return what each has. ``relist``: trust no record of that."""
     local, before = local_binlogs(), progress().places
     oldest, newest = (local[0].after, local[-1].upto) if local else (0, 0)
-    stale = anew or any(is_stale(before.get(each), history, newest) for each in facts.places)
+    stale = relist or any(is_stale(before.get(each), history, newest) for each in facts.places)
     known = survey(facts, history, oldest) if stale else before
 
     def archive_to(repository: str) -> Archived:
@@ -186,7 +186,7 @@ def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]
     """Return what every repository has."""
     state, problems = state_of(facts, facts.own), {}
     if thorough and is_archivist(facts, state):
-        problems = {name: each.why for name, each in archive_binlogs(facts, state.cluster, anew=True).items()}
+        problems = {name: each.why for name, each in archive_binlogs(facts, state.cluster, relist=True).items()}
     catalog, silent = read_catalog(facts)
     return [listing(name, catalog, (problems | silent).get(name, "")) for name in facts.places]
 

@@ -71,7 +71,7 @@ def restore_table(copy: Path, database: str, table: str) -> str:
 
 
 def drop_foreign_keys(copy: Path, database: str, table: str) -> None:
-    """Drop a table's foreign keys in the copy: their names are unique in a database, and the living table has them."""
+    """Drop a table's foreign keys in the copy: a database takes each name once, and the living table has it."""
     where = f"CONSTRAINT_SCHEMA = {quoted(database)} AND TABLE_NAME = {quoted(table)}"
     query = f"SELECT CONSTRAINT_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE {where}"  # noqa: S608
     for key in sql(copy, query).splitlines():

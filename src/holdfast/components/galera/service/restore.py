@@ -64,7 +64,7 @@ def prepare(facts: Facts, job: Restore) -> None:
     """Restore the backup beside the database. Raises Failed: nothing has changed then."""
     if state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
-        archive_binlogs(facts, job.left, anew=True)
+        archive_binlogs(facts, job.left, relist=True)
     number = get_data(facts, job.goal, read_catalog(facts)[0])
     mark(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
@@ -97,7 +97,7 @@ def hold(facts: Facts, job: Restore) -> None:
     # Who was in the cluster last does not matter any more.
     as_server("rm", "-f", str(LAST_VIEW))
     if job.former == facts.own:
-        found = archive_binlogs(facts, job.left, anew=True)
+        found = archive_binlogs(facts, job.left, relist=True)
         lacking = [f"{repository} ({each.why})" for repository, each in found.items() if each.why]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
         records.write(ARCHIVED, {"since": job.since})

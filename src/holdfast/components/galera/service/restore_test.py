@@ -49,7 +49,7 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     if not history:
         raise Failed("the database does not run on this host")
     committed = last_transaction()
-    archive_binlogs(facts, history, anew=True)
+    archive_binlogs(facts, history, relist=True)
     catalog = [each for each in read_catalog(facts)[0] if each.repository == repository]
     with temporary_copy(facts, "proof", RecoveryTarget(history), catalog) as (socket, number):
         if number < committed:

@@ -32,7 +32,7 @@ SERVER = (
     "--event-scheduler=OFF",
     "--performance-schema=OFF",
     "--innodb-buffer-pool-size=256M",
-    # It can be made anew at any time.
+    # It can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",
 )
 # It tells the number of its last transaction only as a member of a cluster, though it joins none then.

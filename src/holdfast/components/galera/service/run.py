@@ -184,7 +184,7 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
         return donors(found)
     # The person may have forced it on another host.
     forced = any(each.without for each in answers.values())
-    allow_bootstrap(anew=forced)
+    allow_bootstrap(new_uuid=forced)
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
 
 
@@ -202,16 +202,16 @@ def donors(found: Mapping[str, MemberState]) -> list[str]:
     return [f"--wsrep-sst-donor={','.join(free)},"] if free else []
 
 
-def allow_bootstrap(*, anew: bool) -> None:
+def allow_bootstrap(*, new_uuid: bool) -> None:
     """Let Galera bootstrap on a member that was not the last to stop: `decision.py` knows better who is newest.
 
-    ``anew``: under another cluster UUID. A lost member may have changes with the numbers of those to come, and would
-    join as if it had the same data.
+    ``new_uuid``: under another cluster UUID. A lost member may have changes with the numbers of those to come, and
+    would join as if it had the same data.
     """
     path = DATA / "grastate.dat"
     if path.exists():
         text = re.sub(r"safe_to_bootstrap:\s*0", "safe_to_bootstrap: 1", path.read_text())
-        files.replace(path, re.sub(r"uuid:.*", f"uuid: {NO_CLUSTER}", text) if anew else text, 0o660)
+        files.replace(path, re.sub(r"uuid:.*", f"uuid: {NO_CLUSTER}", text) if new_uuid else text, 0o660)
 
 
 def give_up(facts: Facts, why: str) -> NoReturn:

@@ -11,7 +11,7 @@ from enum import Enum
 from holdfast.model.site_state import Report, Term
 
 # BEAT: write a heartbeat. OPEN: the first one after the other site's. CLOSE: the final one.
-# FOLLOW: replicate. TURN: begin to, from where the other site took over. COPY: fetch all data anew.
+# FOLLOW: replicate. TURN: begin to, from where the other site took over. COPY: fetch all data again.
 Step = Enum("Step", "WAIT BEAT OPEN CLOSE FOLLOW TURN COPY")
 Reports = Mapping[str, Report]
 

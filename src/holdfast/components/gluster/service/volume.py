@@ -201,7 +201,7 @@ def is_mounted() -> bool:
 
 
 def mount(unit: str) -> None:
-    """Start the client anew until it has the folder. Raises Failed.
+    """Restart the client until it has the folder. Raises Failed.
 
     One that asked for the volume before that had its options goes on speaking without TLS, which no server takes.
     """

@@ -157,7 +157,7 @@ def yields(folder: Path, why: str) -> None:
 
 
 def vital_thread(work: Callable[[], None]) -> None:
-    """Run work in a thread; if it ends, all ends, and systemd begins anew."""
+    """Run work in a thread; if it ends, all ends, and systemd starts over."""
 
     def run() -> None:
         try:

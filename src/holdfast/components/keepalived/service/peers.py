@@ -84,7 +84,7 @@ class Peers:
         return heard if held_s is None else {self.own: held_s} | heard
 
     def stood_still(self, now_s: float) -> None:
-        """Begin anew: what was heard before tells nothing about now."""
+        """Start over: what was heard before tells nothing about now."""
         self.since_s, self.answers = now_s, {}
         self.adverts = {who: (first_s, now_s) for who, (first_s, _) in self.adverts.items()}
 

@@ -50,7 +50,7 @@ def installed() -> list[Installed]:
 def fetch_lists() -> None:
     """Fetch apt's lists. Raises Failed, also for a mirror that is away: old lists would read as "no updates"."""
     with unflushed("fetching") as cut:
-        # So would empty ones, and apt fetches none anew while their index is the mirror's.
+        # So would empty ones, and apt fetches none again while their index is the mirror's.
         for path in LISTS.glob("*_*") if cut else ():
             files.discard(path)
         # apt can wait for the lock of dpkg, but not for that of its lists.

@@ -98,7 +98,7 @@ def info(path: Path, stanza: str, number: int) -> list[Info]:
 
 
 def current_backups(answer: list[Info]) -> list[Info]:
-    """Return the backups in an `info`, oldest first, without those of a database that was since initialised anew."""
+    """Return the backups in an `info`, oldest first, without those of a database that was since reinitialised."""
     ids = ((found, found["db"][-1]["id"]) for found in answer if found["db"])
     return [each for found, current in ids for each in found["backup"] if each["database"]["id"] == current]
 

@@ -37,7 +37,7 @@ def restore(
 def restore_command(data: str, stanza: str, numbers: Iterable[int]) -> str:
     """Return the command line by which a server gets a WAL file, from the first repository that has it.
 
-    The engine's own asks all of them, and waits for a dead one half a minute, for each file anew.
+    The engine's own asks all of them, and waits for a dead one half a minute, for each file again.
     """
     get = f'{PGBACKREST} --config={DATABASES} --pg1-path={data} --stanza={stanza} --repo=$repo archive-get %f "%p"'
     return f"for repo in {' '.join(map(str, numbers))}; do {get} && exit; done; exit 1"

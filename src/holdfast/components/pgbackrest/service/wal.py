@@ -62,7 +62,7 @@ def segments(path: Path, stanza: str, number: int) -> dict[str, float]:
     words = (f"--repo={number}", "--recurse", "--output=json", "repo-ls", f"archive/{stanza}")
     answer = json.loads(pgbackrest(path, stanza, *words))
     stored = [(name.split("/"), each["time"]) for name, each in answer.items() if each["type"] == "file"]
-    # A database that was made anew begins a folder of its own: 17-2 after 17-1.
+    # A database that was recreated begins a folder of its own: 17-2 after 17-1.
     last = max((folder for (folder, *_), _ in stored if "-" in folder), key=age_of, default="")
     found = {names[-1].partition("-")[0]: float(at) for names, at in stored if names[0] == last}
     return {name: found[name] for name in sorted(found) if SEGMENT.fullmatch(name)}

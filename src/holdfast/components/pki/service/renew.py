@@ -24,7 +24,7 @@ FAILURE = certificates.FOLDER / "failure"
 AUTHORITIES = Path("/etc/holdfast/authorities.crt")
 # For each call of openssl and systemctl.
 TIMEOUT_S = 90.0
-# The names are those of the certificate before; only its key and who signed it are told anew.
+# The names are those of the certificate before; only its key and who signed it are new.
 SETTINGS = """
 [ca]
 default_ca = issuer
@@ -107,13 +107,13 @@ def is_outdated(part: Part, written: str) -> bool:
 
 
 def owed(ledger: Ledger) -> list[str]:
-    """Return the units that have yet to read a certificate anew."""
+    """Return the units that have yet to read a certificate again."""
     users = sorted({part["unit"] for part in copies(ledger)})
     return [unit for unit in users if ledger["owed"].get(unit) == "reload"]
 
 
 def copy(ledger: Ledger, part: Part) -> None:
-    """Write one file anew. The reload is owed before: whatever ends us in between, the next run makes up for it."""
+    """Rewrite one file. The reload is owed before: whatever ends us in between, the next run makes up for it."""
     if part["unit"] and part["effect"] == "reload":
         ledger["owed"].setdefault(part["unit"], "reload")
         write_ledger(ledger)
@@ -123,7 +123,7 @@ def copy(ledger: Ledger, part: Part) -> None:
 
 
 def reload(ledger: Ledger, unit: str) -> None:
-    """Let a unit read its files anew. One that is not there yet, as in a boot, does so by itself. Raises Failed."""
+    """Let a unit read its files again. One that is not there yet, as in a boot, does so by itself. Raises Failed."""
     state = commands.systemctl("show", "--property=ActiveState", "--value", "--", unit, timeout_s=TIMEOUT_S)
     if state.checked().strip() in ("active", "reloading"):
         done = commands.systemctl("reload-or-restart", "--", unit, timeout_s=TIMEOUT_S)

@@ -68,7 +68,7 @@ def keep_spare(root: Path) -> bool:
         files.flush(root)
         return True
     elif not whole and not any((root / "snapshots").glob("*")):
-        # It was just being made, and is made anew.
+        # It was just being made, and is recreated.
         shutil.rmtree(keys, ignore_errors=True)
         config.unlink(missing_ok=True)
     return whole

@@ -38,7 +38,7 @@ class Session:
 
 
 def main(path: str) -> None:
-    """Answer until standard input ends; the connection is opened anew after a failure."""
+    """Answer until standard input ends; the connection is reopened after a failure."""
     facts = read_cache(path).facts
     context, session = credentials(facts.tls), None
     for _ in sys.stdin:

@@ -23,7 +23,7 @@ from urllib.parse import urlencode
 
 from holdfast.host import files
 
-# What an answer says of the place of a line is told anew.
+# What an answer says of the place of a line is rewritten.
 OF_THE_ANSWER = "ignore_fields=_stream,_stream_id"
 INSERT = f"/insert/jsonline?_time_field=_time&_msg_field=_msg&_stream_fields=host,unit,file&{OF_THE_ANSWER}"
 FORM = "application/x-www-form-urlencoded"

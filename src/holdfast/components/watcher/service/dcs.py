@@ -17,7 +17,7 @@ from .values import Snapshot, Txn
 TIMEOUT_S = 0.7
 # A doubt of a host that fell silent itself must not count for long.
 DOUBT_TTL_S = 5
-# The engine's own client needs no answer within this time either: a stream without any word is opened anew.
+# The engine's own client needs no answer within this time either: a stream without any word is reopened.
 STREAM_S = 3600.0
 
 

@@ -165,7 +165,7 @@ def kill(local: Local, pid: int, question: str, what: str) -> bool:
 
 
 def _hope(role: DatabaseRole) -> str:
-    return "a replica takes over" if role.leads else "it is started anew"
+    return "a replica takes over" if role.leads else "it is restarted"
 
 
 def _note(why: str) -> None:
