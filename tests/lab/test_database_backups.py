@@ -161,14 +161,16 @@ def test_a_repository_that_was_away_and_a_dead_leader_leave_no_gap(database: Dat
 def test_replicas_that_lag_do_not_fail_a_backup(database: Database) -> None:
     cluster, leader = database.cluster, database.leader()
     replicas = [host for host in cluster.hosts if host != leader]
+    # Patroni would undo pg_wal_replay_pause().
+    replay = ("-u", "postgres", "-f", "^postgres: .*startup")
     for host in replicas:
-        database.sql("SELECT pg_wal_replay_pause()", host)
+        cluster.inside(host, "pkill", "-STOP", *replay)
     try:
         cluster.holdfast("backup", "run", "-y", timeout_s=COMMAND_S)
-        assert {database.sql("SELECT pg_is_wal_replay_paused()", host) for host in replicas} == {"t"}
+        assert database.sql("SELECT bool_and(replay_lsn < flush_lsn) FROM pg_stat_replication", leader) == "t"
     finally:
         for host in replicas:
-            database.sql("SELECT pg_wal_replay_resume()", host)
+            cluster.inside(host, "pkill", "-CONT", *replay)
 
 
 def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Database, setup: Setup) -> None:

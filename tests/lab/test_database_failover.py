@@ -14,6 +14,7 @@ import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
 from lab.cluster import LabCluster
+from lab.edges import seconds_until
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from lab.measurements import Measured
 from lab.promotion import PROMOTED_WITHIN_S, TRIES, provoked
@@ -218,6 +219,21 @@ def request(cluster: LabCluster, host: str) -> str:
 @only("galera", reason="the fault is Galera's own; `test_recovery.py` has a replica of PostgreSQL copied anew")
 def test_a_member_without_data_gets_a_copy(database: Database, measured: Measured) -> None:
     note(measured, played(database.cluster, measured, "galera-empty"))
+
+
+@only("galera", reason="pg_basebackup flushes what it receives; the script of an SST does not")
+def test_a_state_transfer_survives_a_power_cut_right_after_it(database: Database) -> None:
+    cluster, newest = database.cluster, database.mark()
+    joiner = next(host for host in cluster.hosts if host != database.leader())
+    cluster.inside(joiner, "sh", "-ec", "systemctl stop mariadb; install -d -o mysql /var/lib/mysql/.sst")
+    cluster.inside(joiner, "systemctl", "start", "mariadb")
+    seconds_until(lambda: database.sql("SELECT id FROM mark", joiner, check=False) == newest, 2 * STARTED_S)
+    cluster.lab.power_off(joiner)
+    cluster.power("on", joiner)
+    # At once: another transfer would hide them.
+    assert cluster.inside(joiner, "find", "/var/lib/mysql", "-name", "*.frm", "-empty") == ""
+    cluster.ready()
+    assert database.marks() == {newest}
 
 
 @only("galera", reason="PostgreSQL lacks SESSION_DRAIN; `test_survival.py` has clients that try again")

@@ -148,6 +148,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         *tools,
         Directory(SST_PROGRAMS),
         File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2"), mode=0o755),
+        File(f"{SST_PROGRAMS}/environment", f"PATH={SST_PROGRAMS}:$PATH\n"),
         File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
         File(

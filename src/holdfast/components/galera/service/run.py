@@ -28,8 +28,9 @@ SERVER = "/usr/sbin/mariadbd"
 BOOTSTRAP = "--wsrep-new-cluster"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
-# The script of an SST finds `mariadb-backup` there first, and ours flushes the data before it puts them in place.
-SST_PROGRAMS = "/usr/local/lib/holdfast/galera-sst"
+# Bash reads it before the script of an SST, which then finds our `mariadb-backup`. Our own PATH would not do: the
+# server puts /usr/bin in front of it.
+SST_ENVIRONMENT = "/usr/local/lib/holdfast/galera-sst/environment"
 # As Debian does when the package is installed.
 INSTALL = (
     "/usr/bin/mariadb-install-db",
@@ -71,7 +72,7 @@ def main(facts: Facts) -> None:
     # A joiner writes its pid file only after the state transfer.
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
-    os.environ["PATH"] = f"{SST_PROGRAMS}:{os.environ['PATH']}"
+    os.environ["BASH_ENV"] = SST_ENVIRONMENT
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
 
 
