@@ -82,12 +82,12 @@ COPIED = [ACT.format(748, INSERT.format(2), 1247), ACT.format(748, DELETE.format
 EMPTIED = [LOCK.format(748, 16394), LOCK.format(748, 16397)]
 
 
-def page(*rows: tuple[str, bytes]) -> bytes:
+def page(deleted_by: int, *rows: tuple[str, bytes]) -> bytes:
     """A page of the list of tables; a row without a name has lost its place to others."""
     items, end, content = b"", 8192, bytearray(8192)
     for name, kind in rows:
         row = (
-            b"\0" * 22
+            struct.pack("=4xI14x", deleted_by)
             + b"\x20"
             + b"\0" * 9
             + struct.pack("=I64s", 16385, name.encode())
@@ -102,7 +102,7 @@ def page(*rows: tuple[str, bytes]) -> bytes:
     return bytes(content)
 
 
-def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.MonkeyPatch) -> str:
+def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.MonkeyPatch, xmax: int = 748) -> str:
     """What is said of a transaction with these records."""
     (folder / "pg_wal").mkdir(parents=True)
     (folder / "pg_wal" / "000000010000000000000005").touch()
@@ -110,7 +110,7 @@ def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.M
     numbers = [(each, each) for each in (1259, 1247)]
     known = struct.pack("=ii4I", 0x592717, len(numbers), *(part for pair in numbers for part in pair))
     (folder / "base" / "5" / "pg_filenode.map").write_bytes(known)
-    (folder / "base" / "5" / "1259").write_bytes(page(("orders", b"r"), ("orders_pkey", b"i"), ("", b"r")))
+    (folder / "base" / "5" / "1259").write_bytes(page(xmax, ("orders", b"r"), ("orders_pkey", b"i"), ("", b"r")))
     commit = COMMIT.format(748, rest)
 
     def answer(argv: tuple[str, ...]) -> Iterator[str]:
@@ -125,6 +125,14 @@ def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.M
 
 FILES = "rels: base/5/16385 base/5/16390"
 STATS = f"{FILES}; dropped stats: 2/5/16385"
+
+
+@pytest.mark.parametrize("place", [1, 2], ids=["by a table", "by an index"])
+def test_a_drop_whose_row_was_replaced_is_found_and_gets_no_other_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: int
+) -> None:
+    records = [DROPPED[0].replace("off: 1,", f"off: {place},"), DROPPED[1]]
+    assert found(tmp_path, records, STATS, monkeypatch, xmax=0) == "table (its name is lost) was dropped"
 
 
 @pytest.mark.parametrize(

@@ -225,7 +225,9 @@ def test_all_members_go_back_to_before_a_drop_and_forth_again(
         said = restore(database, "--before-drop")
         clients.go_on()
         cluster.healthy()
-        assert f"right before {setup.dropped.format('precious')}" in said
+        # In PostgreSQL the partial restore may have reused the catalogue's row that held the name.
+        names = ("precious", "(its name is lost)")
+        assert any(f"right before {setup.dropped.format(name)}" in said for name in names), said
         assert rows(database, "precious") == ROWS
         given_up = clients.acknowledged() - clients.stored()
         assert before

@@ -20,9 +20,9 @@ ROW = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+
 LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their files may have other numbers: pg_filenode.map says which.
 DATABASES, TABLES, TYPES = 1262, 1259, 1247
-# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offset of t_hoff, and that of
-# pg_class.relkind.
-PAGE, ITEMS, NORMAL, HEADER, KIND = 8192, 24, 1, 22, 115
+# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offsets of t_xmax, t_hoff
+# and pg_class.relkind.
+PAGE, ITEMS, NORMAL, XMAX, HEADER, KIND = 8192, 24, 1, 4, 22, 115
 # The name of a database while a partial restore loads it. Nobody wants that one back.
 LOADING = "holdfast_loading"
 
@@ -88,9 +88,10 @@ def lines_of(argv: tuple[str, ...]) -> Iterator[str]:
 def lost(data: Path, commit: re.Match[str], dump: Callable[..., Iterator[str]], names: Names) -> str:
     """Say what a transaction dropped or emptied; "" if it was nothing with lasting data."""
     subs = re.search(r"; subxacts: ([\d ]+)", commit[5])
-    records = [line for xid in (commit[1], *(subs[1].split() if subs else ())) for line in dump(f"--xid={xid}")]
+    xids = tuple(map(int, (commit[1], *(subs[1].split() if subs else ()))))
+    records = [line for xid in xids for line in dump(f"--xid={xid}")]
     rows = [found.groups() for line in records if (found := ROW.search(line))]
-    deleted, new = ([Row(*map(int, place)) for each, *place in rows if each == act] for act in ("DELETE", "INSERT"))
+    deleted, new = ([Row(xids, *map(int, at)) for each, *at in rows if each == act] for act in ("DELETE", "INSERT"))
     if gone := [row.name(data) for row in deleted if row.catalogue(data) == DATABASES]:
         return "" if gone[0] == LOADING else f"database {gone[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
@@ -126,8 +127,9 @@ def listed(names: list[str], fate: str) -> str:
 
 @dataclass(frozen=True)
 class Row:
-    """A deleted row of a catalogue; ``database`` 0 stands for what all databases share."""
+    """A row of a catalogue that one of ``xids`` deleted; ``database`` 0 stands for what all databases share."""
 
+    xids: tuple[int, ...]
     offset: int
     tablespace: int
     database: int
@@ -155,7 +157,10 @@ class Row:
             page = pages.read(PAGE).ljust(PAGE, b"\0")
         (item,) = struct.unpack_from("=I", page, ITEMS + 4 * (self.offset - 1))
         start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
-        return page[start + page[start + HEADER] : start + length] if flags == NORMAL else b""
+        # A newer row in its place has another t_xmax.
+        if flags != NORMAL or struct.unpack_from("=I", page, start + XMAX)[0] not in self.xids:
+            return b""
+        return page[start + page[start + HEADER] : start + length]
 
     def name(self, data: Path) -> str:
         """Return the second column, a name in both catalogues; "" when it is lost."""
