@@ -225,7 +225,7 @@ def test_all_members_go_back_to_before_a_drop_and_forth_again(
         said = restore(database, "--before-drop")
         clients.go_on()
         cluster.healthy()
-        # In PostgreSQL the partial restore may have reused the catalogue's row that held the name.
+        # Where the name is read from a dead row of the catalogue, the partial restore may have reused that row.
         names = ("precious", "(its name is lost)")
         assert any(f"right before {setup.dropped.format(name)}" in said for name in names), said
         assert rows(database, "precious") == ROWS
