@@ -6,7 +6,6 @@ a key to the other site's backups, with which it could delete them.
 
 import base64
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host.errors import Failed
@@ -60,12 +59,16 @@ def is_complete_here(facts: Facts, name: str) -> bool:
 
     A recycled segment has a new name already, but the old LSN in its first page header (``xlp_pageaddr``).
     """
-    begun = set()
-    for path in Path(facts.data, "pg_wal").glob(name[:8] + "[0-9A-F]" * 16):
-        with suppress(FileNotFoundError), path.open("rb") as file:
-            if (lsn := int.from_bytes(file.read(16)[8:], sys.byteorder)) == start_of(path.name, facts):
-                begun.add(lsn)
-    return begun >= {start_of(name, facts), start_of(name, facts) + facts.segment_mb * 2**20}
+    start, size = start_of(name, facts), facts.segment_mb * 2**20
+    for lsn in (start, start + size):
+        path = Path(facts.data, "pg_wal", f"{name[:8]}{lsn >> 32:08X}{lsn % 2**32 // size:08X}")
+        try:
+            with path.open("rb") as file:
+                if int.from_bytes(file.read(16)[8:], sys.byteorder) != lsn:
+                    return False
+        except FileNotFoundError:
+            return False
+    return True
 
 
 def fetch(facts: Facts, address: str, name: str, path: Path) -> None:
