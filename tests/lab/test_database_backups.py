@@ -98,11 +98,9 @@ def switch_over(cluster: LabCluster, times: int) -> None:
         cluster.holdfast("switchover", "-y")
 
 
-def make_table(database: Database, name: str) -> None:
+def make_table(database: Database, name: str, more: str = "") -> None:
     beside, values = SETUPS[database.engine].beside.format(name), ", ".join(f"({each})" for each in range(ROWS))
-    # A named foreign key, as frameworks make them: a table beside this one must not claim the name too.
-    columns = f"id INT PRIMARY KEY, parent INT, CONSTRAINT {name}_parent FOREIGN KEY (parent) REFERENCES {name} (id)"
-    make = f"CREATE TABLE {name} ({columns}); INSERT INTO {name} (id) VALUES {values}"
+    make = f"CREATE TABLE {name} (id INT PRIMARY KEY{more}); INSERT INTO {name} (id) VALUES {values}"
     database.sql(f"DROP TABLE IF EXISTS {name}, {beside}; {make}")
 
 
@@ -176,7 +174,8 @@ def test_replicas_that_lag_do_not_fail_a_backup(database: Database) -> None:
 def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Database, setup: Setup) -> None:
     with setup.clients(database) as clients:
         clients.go_on()
-        make_table(database, "single")
+        # A named foreign key, as frameworks make them: a table beside this one must not claim the name too.
+        make_table(database, "single", ", parent INT, CONSTRAINT parent FOREIGN KEY (parent) REFERENCES single (id)")
         database.sql("DROP TABLE single")
         for name in ("single", setup.beside.format("single")):
             restore(database, "--before-drop", "--table", "single")
@@ -225,9 +224,7 @@ def test_all_members_go_back_to_before_a_drop_and_forth_again(
         said = restore(database, "--before-drop")
         clients.go_on()
         cluster.healthy()
-        # Where the name is read from a dead row of the catalogue, the partial restore may have reused that row.
-        names = ("precious", "(its name is lost)")
-        assert any(f"right before {setup.dropped.format(name)}" in said for name in names), said
+        assert f"right before {setup.dropped.format('precious')}" in said
         assert rows(database, "precious") == ROWS
         given_up = clients.acknowledged() - clients.stored()
         assert before
