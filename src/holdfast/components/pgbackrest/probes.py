@@ -34,4 +34,4 @@ def probes(context: Context) -> tuple[Probe, ...]:
         repositories=repositories(context.spec, context.layer),
     )
     read = partial(read_backup, places={str(each.number): each.place for each in own})
-    return (Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP)),)
+    return (Probe("backup", ("sh", "-c", script), read, units=(SERVER, UPKEEP) if own else (SERVER,)),)
