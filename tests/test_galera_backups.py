@@ -60,11 +60,11 @@ def test_a_backup_fits_only_if_it_ended_before_the_moment_and_is_of_its_history(
     assert base_of(kept, RecoveryTarget("one", at=250)).ended == 200
     assert base_of(kept, RecoveryTarget("one", at=150)).ended == 100
     assert base_of(kept, RecoveryTarget("one")).ended == 200
-    assert [history_at(kept, at) for at in (250, 295)] == ["one", "two"]
+    assert [history_at(kept, {}, at) for at in (250, 295)] == ["one", "two"]
     with pytest.raises(NoBackupError, match="no backup ended before"):
         base_of(kept, RecoveryTarget("two", at=250))
-    with pytest.raises(NoBackupError, match="no backup is that old"):
-        history_at(kept, 50)
+    with pytest.raises(NoBackupError, match="no backup is that old; c does not answer"):
+        history_at(kept, {"c": "c does not answer"}, 50)
 
 
 def test_a_goal_ends_before_what_it_must_not_have() -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.host.restore_tests import NO_BACKUP_YET
 from lab.cluster import LabCluster, spec_of
 from lab.edges import seconds_until
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
@@ -22,6 +23,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 COMMAND_S = 400.0
 ROWS = 1000
+NEVER = "[Unit]\nConditionPathExists=/nonexistent\n"
 BACKUP = "  backup: {}\n"
 GONE_ON_WITHIN_S, FILLED_WITHIN_S = 30.0, 90.0
 
@@ -33,6 +35,7 @@ class Setup:
     - ``switchovers``: so many lie between the backup and every restore. ``away_s``: without writes in a restore.
     - ``beside``: the name of a restored table whose own is taken. ``dropped``: how a drop is told.
     - ``ask_copy``: options of a copy's client, before a question. ``copy_starts_s``: until a copy answers.
+    - ``backup_unit``, ``restore_test_unit``: what the timers start.
     """
 
     spec: str
@@ -44,6 +47,8 @@ class Setup:
     dropped: str
     ask_copy: tuple[str, ...]
     copy_starts_s: float
+    backup_unit: str
+    restore_test_unit: str
 
 
 SETUPS = {
@@ -58,6 +63,8 @@ SETUPS = {
         dropped="table {} was dropped",
         ask_copy=("-d", "app", "-XqAtc"),
         copy_starts_s=0.0,
+        backup_unit="pgbackrest-upkeep.service",
+        restore_test_unit="pgbackrest-proof.service",
     ),
     GALERA: Setup(
         f"name: gback\nhosts: {{a: 10.80.7.11, b: 10.80.7.12, c: 10.80.7.13}}\nlayers:\n{BACKUP}"
@@ -70,6 +77,8 @@ SETUPS = {
         dropped="DROP TABLE {}",
         ask_copy=("-D", "holdfast_drill", "-BNe"),
         copy_starts_s=30.0,
+        backup_unit="galera-backup.service",
+        restore_test_unit="galera-proof.service",
     ),
 }
 
@@ -81,16 +90,34 @@ def setup(engine: Engine) -> Setup:
 
 @pytest.fixture(scope="module")
 def lab(request: pytest.FixtureRequest, engine: Engine, setup: Setup) -> Iterator[Database]:
-    """A database with one backup. A file that has no backups gets them while its cluster runs."""
+    """A database with one backup. A file that has no backups gets them while its cluster runs.
+
+    The weekly restore test comes before that backup, as on a cluster that is set up at its hour. No test here finds
+    a healthy cluster if that counts as a failure.
+    """
     with machines_for(request, setup.spec) as cluster:
+        held = f"/run/systemd/system/{setup.backup_unit}.d/held.conf"
+        for host in cluster.hosts:
+            cluster.inside(host, "install", "-Dm644", "/dev/stdin", held, stdin=NEVER)
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
         if BACKUP not in setup.spec:
             cluster.edit("layers:\n", f"layers:\n{BACKUP}")
             cluster.spec = cluster.file.read_text()
             cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+        restore_test_first(cluster, setup, held)
         cluster.holdfast("backup", "run", "-y")
         switch_over(cluster, setup.switchovers)
         yield Database(cluster, engine, setup.database)
+
+
+def restore_test_first(cluster: LabCluster, setup: Setup, held: str) -> None:
+    """Run the restore test on every host, and then let backups begin by removing the drop-in ``held``."""
+    for host in cluster.hosts:
+        cluster.inside(host, "systemctl", "start", setup.restore_test_unit)
+    said = (cluster.inside(host, "journalctl", "-u", setup.restore_test_unit) for host in cluster.hosts)
+    assert any(NO_BACKUP_YET in each for each in said)
+    for host in cluster.hosts:
+        cluster.inside(host, "sh", "-c", f"rm {held} && systemctl daemon-reload")
 
 
 def switch_over(cluster: LabCluster, times: int) -> None:

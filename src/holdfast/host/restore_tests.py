@@ -11,6 +11,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 # The key of a test that found no backup to restore.
 NO_REPOSITORY = "0"
 ON_LEADER = "this host takes the writes, so a replica tests the backups"
+NO_BACKUP_YET = "there is no backup to test yet"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +43,15 @@ def attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
 
 
 def run_next(
-    repositories: Sequence[str], earlier: Mapping[str, RestoreTest], test: Callable[[str], str]
+    repositories: Sequence[str], all_answered: bool, earlier: Mapping[str, RestoreTest], test: Callable[[str], str]
 ) -> dict[str, RestoreTest]:
-    """Test the repository whose turn it is; return the last test of every repository."""
+    """Test the one of the ``repositories`` with a backup whose turn it is; return the last test of every repository.
+
+    The weekly timer may fire before the first backup has ended. That is no failure: it would stand for a week.
+    """
+    if not repositories and all_answered and earlier.keys() <= {NO_REPOSITORY}:
+        print(NO_BACKUP_YET)
+        return {}
     if not repositories:
         return {**earlier, NO_REPOSITORY: RestoreTest(time.time(), "no reachable repository has a backup")}
     chosen = least_recently_tested(repositories, earlier)
@@ -66,5 +73,5 @@ def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTes
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())
     if not any(each.at >= begun for _, each in results):
-        raise Failed(f"no backup was tested: see journalctl -u {unit}")
+        raise Failed(f"no backup was tested: if there is one, see journalctl -u {unit}")
     return report(results, begun)

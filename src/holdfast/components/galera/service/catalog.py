@@ -55,12 +55,12 @@ def entry_of(repository: str, stream: Mapping[str, Any]) -> Entry:
     )
 
 
-def history_at(catalog: Iterable[Entry], at: float) -> str:
-    """Return the history that was current at a time. Raises NoBackupError."""
+def history_at(catalog: Iterable[Entry], silent: Mapping[str, str], at: float) -> str:
+    """Return the history that was current at a time. ``silent``: as for `last_backup`. Raises NoBackupError."""
     begun = [(each.made or each.begun, each.history) for each in catalog]
     past = [each for each in begun if each[0] <= at]
     if not past:
-        raise NoBackupError("no backup is that old")
+        raise NoBackupError("; ".join(("no backup is that old", *silent.values())))
     return max(past)[1]
 
 

@@ -61,7 +61,7 @@ def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
             new, at=drop["at"], what=drop["what"], goal=RecoveryTarget(history, drop["at"], drop["before"])
         )
     at = datetime.fromisoformat(wanted).astimezone(UTC).timestamp()
-    return replace(new, at=at, goal=RecoveryTarget(history_at(read_catalog(facts)[0], at), at))
+    return replace(new, at=at, goal=RecoveryTarget(history_at(*read_catalog(facts), at), at))
 
 
 if __name__ == "__main__":

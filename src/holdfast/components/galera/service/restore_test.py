@@ -40,7 +40,10 @@ def run_restore_test(facts: Facts) -> bool:
     else:
         # The failure of a repository that has left the cluster file would be reported for ever.
         earlier = {name: each for name, each in progress().proofs.items() if name in facts.places}
-        record(proofs=restore_tests.run_next(facts.places, earlier, partial(restore_and_read, facts, state.cluster)))
+        catalog, silent = read_catalog(facts)
+        filled = sorted({each.repository for each in catalog if each.full})
+        test = partial(restore_and_read, facts, state.cluster)
+        record(proofs=restore_tests.run_next(filled, not silent, earlier, test))
     return restore_tests.report(results(), begun)
 
 

@@ -26,6 +26,9 @@ from .engine import (
 )
 from .wal import gaps, segments
 
+# The errors of a repository that answers, and has no backup.
+EMPTY = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
+
 
 @dataclass(frozen=True, slots=True)
 class Listing:
@@ -73,7 +76,7 @@ def list_repository(path: Path, stanza: str, number: int, thorough: bool = False
 def why_none(found: list[Info]) -> str:
     """Return why a repository has no backup. Its own status says more than that of the stanza."""
     if not found:
-        return "no backup yet"
+        return EMPTY[0]
     own = [each["status"]["message"] for each in found[0].get("repo", ()) if each["status"]["code"]]
     return str(next(iter(own), found[0]["status"]["message"])).partition("\n")[0]
 

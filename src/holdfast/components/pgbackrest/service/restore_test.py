@@ -12,7 +12,7 @@ from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import utc
 
 from .engine import DATABASES, RESTORE_TESTS, Info, leads, newest_end, read_restore_tests, settings
-from .listing import Listing, list_repositories, list_repository
+from .listing import EMPTY, Listing, list_repositories, list_repository
 from .restored_copy import copy_of, databases, restore_into
 
 UNIT = "pgbackrest-proof.service"
@@ -33,8 +33,11 @@ def run_restore_tests() -> bool:
         if database.hosts > 1 and leads(stanza):
             print(f"{stanza}: {restore_tests.ON_LEADER}")
             continue
-        numbers = [str(each.repository) for each in list_repositories() if each.stanza == stanza and each.backups]
-        tests[stanza] = restore_tests.run_next(numbers, tests.get(stanza, {}), partial(restore_and_read, stanza))
+        found = [each for each in list_repositories() if each.stanza == stanza]
+        numbers = [str(each.repository) for each in found if each.backups]
+        answered = all(each.backups or each.error in EMPTY for each in found)
+        earlier = tests.get(stanza, {})
+        tests[stanza] = restore_tests.run_next(numbers, answered, earlier, partial(restore_and_read, stanza))
         records.write(RESTORE_TESTS, tests)
     return restore_tests.report(results(), begun)
 
