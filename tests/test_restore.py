@@ -82,19 +82,11 @@ COPIED = [ACT.format(748, INSERT.format(2), 1247), ACT.format(748, DELETE.format
 EMPTIED = [LOCK.format(748, 16394), LOCK.format(748, 16397)]
 
 
-def page(deleted_by: int, *rows: tuple[str, bytes]) -> bytes:
+def page(oid: int, *rows: tuple[str, bytes]) -> bytes:
     """A page of the list of tables; a row without a name has lost its place to others."""
     items, end, content = b"", 8192, bytearray(8192)
     for name, kind in rows:
-        row = (
-            struct.pack("=4xI14x", deleted_by)
-            + b"\x20"
-            + b"\0" * 9
-            + struct.pack("=I64s", 16385, name.encode())
-            + b"\0" * 47
-            + kind
-            + b"\0" * 4
-        )
+        row = struct.pack("=22xB9xI64s47xc4x", 32, oid, name.encode(), kind)
         end -= 160
         content[end : end + len(row)] = row
         items += struct.pack("=I", end | (1 if name else 3) << 15 | len(row) << 17)
@@ -102,18 +94,31 @@ def page(deleted_by: int, *rows: tuple[str, bytes]) -> bytes:
     return bytes(content)
 
 
-def found(folder: Path, records: Iterable[str], rest: str, monkeypatch: pytest.MonkeyPatch, xmax: int = 748) -> str:
-    """What is said of a transaction with these records."""
+ORDERS = page(16385, ("orders", b"r"), ("orders_pkey", b"i"), ("", b"r"))
+REUSED = page(16500, ("newer", b"r"), ("newer_pkey", b"i"))
+
+
+def found(
+    folder: Path,
+    records: Iterable[str],
+    rest: str,
+    monkeypatch: pytest.MonkeyPatch,
+    pages: tuple[bytes, ...] = (ORDERS,),
+) -> str:
+    """What is said of a transaction with these records. ``pages``: the one on disk, then its images in the WAL."""
     (folder / "pg_wal").mkdir(parents=True)
     (folder / "pg_wal" / "000000010000000000000005").touch()
     (folder / "base" / "5").mkdir(parents=True)
     numbers = [(each, each) for each in (1259, 1247)]
     known = struct.pack("=ii4I", 0x592717, len(numbers), *(part for pair in numbers for part in pair))
     (folder / "base" / "5" / "pg_filenode.map").write_bytes(known)
-    (folder / "base" / "5" / "1259").write_bytes(page(xmax, ("orders", b"r"), ("orders_pkey", b"i"), ("", b"r")))
+    (folder / "base" / "5" / "1259").write_bytes(pages[0])
     commit = COMMIT.format(748, rest)
 
     def answer(argv: tuple[str, ...]) -> Iterator[str]:
+        for images in (each.partition("=")[2] for each in argv if each.startswith("--save-fullpage=")):
+            for number, image in enumerate(pages[1:]):
+                Path(images, f"00000001-00000000-{number:08X}.1663.5.1259.0_main").write_bytes(image)
         yield from [commit] if "--rmgr=Transaction" in argv else [*records, commit]
 
     monkeypatch.setattr(dropped_tables, "lines_of", answer)
@@ -132,7 +137,13 @@ def test_a_drop_whose_row_was_replaced_is_found_and_gets_no_other_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: int
 ) -> None:
     records = [DROPPED[0].replace("off: 1,", f"off: {place},"), DROPPED[1]]
-    assert found(tmp_path, records, STATS, monkeypatch, xmax=0) == "table (its name is lost) was dropped"
+    assert found(tmp_path, records, STATS, monkeypatch, (REUSED,)) == "table (its name is lost) was dropped"
+
+
+def test_a_name_that_has_left_its_page_is_read_from_a_full_page_image(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert found(tmp_path, DROPPED, STATS, monkeypatch, (REUSED, ORDERS, REUSED)) == "table orders was dropped"
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ class Setup:
     - ``switchovers``: so many lie between the backup and every restore. ``away_s``: without writes in a restore.
     - ``beside``: the name of a restored table whose own is taken. ``dropped``: how a drop is told.
     - ``ask_copy``: options of a copy's client, before a question. ``copy_starts_s``: until a copy answers.
+    - ``purge``: a statement after which the server has forgotten a dropped table, as it does by itself in time.
     - ``backup_unit``, ``restore_test_unit``: what the timers start.
     """
 
@@ -47,6 +48,7 @@ class Setup:
     dropped: str
     ask_copy: tuple[str, ...]
     copy_starts_s: float
+    purge: str
     backup_unit: str
     restore_test_unit: str
 
@@ -63,6 +65,7 @@ SETUPS = {
         dropped="table {} was dropped",
         ask_copy=("-d", "app", "-XqAtc"),
         copy_starts_s=0.0,
+        purge="VACUUM pg_class",
         backup_unit="pgbackrest-upkeep.service",
         restore_test_unit="pgbackrest-proof.service",
     ),
@@ -77,6 +80,7 @@ SETUPS = {
         dropped="DROP TABLE {}",
         ask_copy=("-D", "holdfast_drill", "-BNe"),
         copy_starts_s=30.0,
+        purge="FLUSH TABLES",
         backup_unit="galera-backup.service",
         restore_test_unit="galera-proof.service",
     ),
@@ -246,6 +250,7 @@ def test_all_members_go_back_to_before_a_drop_and_forth_again(
         database.sql("DROP TABLE precious", leader)
         dropped_s = time.monotonic()
         clients.go_on()
+        database.sql(setup.purge, leader)
         restore(database, "--before-drop", "--table", "bystander")
         after = clients.acknowledged(after_s=dropped_s)
         said = restore(database, "--before-drop")

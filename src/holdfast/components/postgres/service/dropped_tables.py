@@ -1,15 +1,17 @@
 """Finds the last DROP or TRUNCATE of a table or database, in the WAL that is still on this server.
 
-WAL names objects by number only. The catalogue row that held the name is dead, but stays on its page until the room
-is reused, so the name is read from there.
+WAL names objects by number only. The catalogue row that held the name is dead, and its page is soon pruned. So the
+name is read from the page if it is still there, or else from a full-page image in the WAL.
 """
 
 import os
 import re
 import struct
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
@@ -17,12 +19,15 @@ from holdfast.host.waiting import FOREVER
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 COMMIT = re.compile(r"tx: +(\d+), lsn: (\S+), prev (\S+), desc: COMMIT (\S+ \S+) UTC(;.*)")
 ROW = re.compile(r"desc: (DELETE|INSERT)\b.*? off: (\d+),.* rel (\d+)/(\d+)/(\d+) blk (\d+)")
+DROPPED = re.compile(r"; dropped stats: ([\d/ ]+)")
 LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their files may have other numbers: pg_filenode.map says which.
 DATABASES, TABLES, TYPES = 1262, 1259, 1247
-# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offsets of t_xmax, t_hoff
-# and pg_class.relkind.
-PAGE, ITEMS, NORMAL, XMAX, HEADER, KIND = 8192, 24, 1, 4, 22, 115
+# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offsets of t_hoff and
+# pg_class.relkind.
+PAGE, ITEMS, NORMAL, HEADER, KIND = 8192, 24, 1, 22, 115
+# The relkinds that hold data. A row that is lost may have been one of them.
+TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Nobody wants that one back.
 LOADING = "holdfast_loading"
 
@@ -38,6 +43,8 @@ class Drop:
 
 # Asks the running server for the names of tables, given the OID of their database and their own.
 Names = Callable[[str, Iterable[str]], list[str]]
+# Runs pg_waldump with some options over one timeline.
+Dump = Callable[..., Iterator[str]]
 
 
 def last_drop(data: Path, waldump: str, names: Names) -> Drop | None:
@@ -85,25 +92,30 @@ def lines_of(argv: tuple[str, ...]) -> Iterator[str]:
         yield from (line.decode(errors="replace") for line in tool.stdout or ())
 
 
-def lost(data: Path, commit: re.Match[str], dump: Callable[..., Iterator[str]], names: Names) -> str:
+def lost(data: Path, commit: re.Match[str], dump: Dump, names: Names) -> str:
     """Say what a transaction dropped or emptied; "" if it was nothing with lasting data."""
     subs = re.search(r"; subxacts: ([\d ]+)", commit[5])
-    xids = tuple(map(int, (commit[1], *(subs[1].split() if subs else ()))))
+    xids = (commit[1], *(subs[1].split() if subs else ()))
     records = [line for xid in xids for line in dump(f"--xid={xid}")]
     rows = [found.groups() for line in records if (found := ROW.search(line))]
-    deleted, new = ([Row(xids, *map(int, at)) for each, *at in rows if each == act] for act in ("DELETE", "INSERT"))
-    if gone := [row.name(data) for row in deleted if row.catalogue(data) == DATABASES]:
+    deleted, new = ([Row(*map(int, at)) for each, *at in rows if each == act] for act in ("DELETE", "INSERT"))
+    oids = {int(oid) for stats in DROPPED.findall(commit[5]) for oid in re.findall(r"\d+", stats)}
+
+    def deleted_from(catalogue: int) -> list[bytes]:
+        return contents([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
+
+    if gone := [name_in(each) for each in deleted_from(DATABASES)]:
         return "" if gone[0] == LOADING else f"database {gone[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
         # Views, and temporary tables.
         return ""
     # Tables have a type of their own; an index has none.
     if any(row.catalogue(data) == TYPES for row in deleted):
-        tables = [row.name(data) for row in deleted if row.catalogue(data) == TABLES and row.is_table(data)]
+        tables = [name_in(each) for each in deleted_from(TABLES) if each[KIND : KIND + 1] in TABLE_KINDS]
         # A table rewrite makes a copy (pg_temp_NUMBER), and drops what is left of it.
         copied = any(row.catalogue(data) == TYPES for row in new)
         return listed([name for name in tables if not name.startswith("pg_") and (name or not copied)], "dropped")
-    if "; dropped stats:" not in commit[5]:
+    if not oids:
         locked = {found.groups() for line in records if (found := LOCKED.search(line))}
         bases = sorted({base for base, _ in locked})
         return listed(
@@ -127,9 +139,8 @@ def listed(names: list[str], fate: str) -> str:
 
 @dataclass(frozen=True)
 class Row:
-    """A row of a catalogue that one of ``xids`` deleted; ``database`` 0 stands for what all databases share."""
+    """A row of a catalogue by its place; ``database`` 0 stands for what all databases share."""
 
-    xids: tuple[int, ...]
     offset: int
     tablespace: int
     database: int
@@ -150,22 +161,40 @@ class Row:
         }
         return known.get(self.file, 0)
 
-    def content(self, data: Path) -> bytes:
-        """Return what the row held; nothing if its room was reused."""
-        with (self.folder(data) / str(self.file)).open("rb") as pages:
-            pages.seek(self.block * PAGE)
-            page = pages.read(PAGE).ljust(PAGE, b"\0")
+    def pages(self, data: Path, images: Path) -> Iterator[bytes]:
+        """Yield its page as it is on disk, and then as the full-page ``images`` show it, newest first."""
+        with (self.folder(data) / str(self.file)).open("rb") as file:
+            file.seek(self.block * PAGE)
+            yield file.read(PAGE).ljust(PAGE, b"\0")
+        for image in sorted(images.glob(f"*.{self.file}.{self.block}_main"), reverse=True):
+            yield image.read_bytes()
+
+    def columns_on(self, page: bytes) -> bytes:
+        """Return the columns of whatever row a page has in this place; nothing if it has none."""
         (item,) = struct.unpack_from("=I", page, ITEMS + 4 * (self.offset - 1))
         start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
-        # A newer row in its place has another t_xmax.
-        if flags != NORMAL or struct.unpack_from("=I", page, start + XMAX)[0] not in self.xids:
-            return b""
-        return page[start + page[start + HEADER] : start + length]
+        return page[start + page[start + HEADER] : start + length] if flags == NORMAL else b""
 
-    def name(self, data: Path) -> str:
-        """Return the second column, a name in both catalogues; "" when it is lost."""
-        return self.content(data)[4:68].rstrip(b"\0").decode(errors="replace")
 
-    def is_table(self, data: Path) -> bool:
-        """Return whether a row of pg_class describes a table, or is lost."""
-        return self.content(data)[KIND : KIND + 1] in (b"r", b"m", b"p", b"")
+def contents(rows: list[Row], oids: set[int], data: Path, dump: Dump) -> list[bytes]:
+    """Return the columns of deleted rows of one catalogue; nothing for a row that is lost.
+
+    Other rows have had the same place. The right one has one of the ``oids`` that were dropped.
+    """
+    if not rows:
+        return []
+    relation = f"{rows[0].tablespace}/{rows[0].database}/{rows[0].file}"
+    with TemporaryDirectory() as images:
+        list(dump("--quiet", f"--relation={relation}", f"--save-fullpage={images}"))
+        versions = (map(row.columns_on, row.pages(data, Path(images))) for row in rows)
+        return [next((each for each in found if oid_in(each) in oids), b"") for found in versions]
+
+
+def oid_in(columns: bytes) -> int | None:
+    """Return the first column of a row of pg_class or pg_database."""
+    return int.from_bytes(columns[:4], sys.byteorder) if columns else None
+
+
+def name_in(columns: bytes) -> str:
+    """Return the second column of a row of pg_class or pg_database; "" when the row is lost."""
+    return columns[4:68].rstrip(b"\0").decode(errors="replace")
