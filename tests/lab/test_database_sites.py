@@ -341,17 +341,22 @@ def test_equal_timelines_are_noticed_and_copied_anew(database: Database) -> None
         cluster.inside(host, "sh", "-c", f"ls {DATA}.diverged-*/pg_wal/{theirs}.history")
 
 
+def north_in_charge(cluster: LabCluster) -> None:
+    cluster.ready(FOLLOWS_S)
+    switch(cluster, "north")
+    cluster.ready(FOLLOWS_S)
+
+
 @pytest.mark.parametrize("drill", ["site-switch", "site-cut", "site-lost"])
 def test_a_drill_keeps_the_promise(database: Database, drill: str) -> None:
-    database.cluster.ready(FOLLOWS_S)
+    # A drill begins only when its load is served, and south's one machine has a quarter of this computer.
+    north_in_charge(database.cluster)
     print(database.cluster.holdfast("drill", "run", drill, "-y", timeout_s=APPLY_S).stdout)
 
 
 def test_the_standby_follows_a_restore(database: Database) -> None:
     cluster = database.cluster
-    cluster.ready(FOLLOWS_S)
-    switch(cluster, "north")
-    cluster.ready(FOLLOWS_S)
+    north_in_charge(cluster)
     cluster.holdfast("backup", "run", "-y")
     host = database.writable()[0]
     newest = database.mark(host)
