@@ -22,7 +22,7 @@ from holdfast.components.galera.service.decision import (
     read_last_view,
 )
 from holdfast.components.galera.service.roles import ServerStatus, is_left_out, role_of, server_status, should_claim
-from holdfast.components.galera.service.state import MemberState
+from holdfast.components.galera.service.state import MemberState, state_from
 from holdfast.model.probes import Output, State
 
 ORDER = ("a", "b", "c")
@@ -67,7 +67,7 @@ def test_no_two_members_ever_start_a_cluster_though_each_hears_something_else() 
 
 
 class Machines:
-    """A small Galera: views, quorum, notes on disks. Everything that was acknowledged counts."""
+    """A small Galera: views, quorum, joiners, notes on disks. Everything that was acknowledged counts."""
 
     def __init__(self) -> None:
         self.runs = 0
@@ -77,7 +77,13 @@ class Machines:
         self.names: dict[str, str] = {}
         self.positions = dict.fromkeys(ORDER, 0)
         self.notes: dict[str, LastView | None] = dict.fromkeys(ORDER)
+        self.joining: frozenset[str] = frozenset()
+        self.synced_in = dict.fromkeys(ORDER, "")
         self.saved = 0
+
+    @property
+    def synced(self) -> frozenset[str]:
+        return self.cluster - self.joining
 
     def install(self, members: frozenset[str]) -> None:
         """Form a view; each member notes it before anything else."""
@@ -91,12 +97,23 @@ class Machines:
         self.names[member] = f"run {self.runs}"
         self.notes[member] = None
         self.stuck -= {member}
-        self.positions[member] = self.saved if self.cluster else self.positions[member]
+        self.joining = self.joining | {member} if self.cluster else frozenset()
         self.install(self.cluster | {member})
 
+    def transfer(self, member: str) -> None:
+        if self.synced:
+            self.positions[member] = self.saved
+            self.joining -= {member}
+
+    def remember(self, member: str) -> None:
+        """What the status daemon does, a moment after a change of the view."""
+        if member in self.synced:
+            self.synced_in[member] = str(self.views)
+
     def save(self) -> None:
-        self.saved += 1
-        self.positions |= dict.fromkeys(self.cluster, self.saved)
+        if self.synced:
+            self.saved += 1
+            self.positions |= dict.fromkeys(self.synced, self.saved)
 
     def leave(self, member: str) -> None:
         self.notes[member] = None
@@ -113,16 +130,21 @@ class Machines:
 
     def power_cut(self, dice: random.Random) -> None:
         """All end at once; the last change may be on the disk of the one only that acknowledged it."""
-        if self.cluster:
+        if self.synced:
             self.save()
-            writer = dice.choice(sorted(self.cluster))
-            late = [each for each in sorted(self.cluster) if each != writer and dice.random() < 0.5]
+            writer = dice.choice(sorted(self.synced))
+            late = [each for each in sorted(self.synced) if each != writer and dice.random() < 0.5]
             self.positions |= dict.fromkeys(late, self.saved - 1)
         self.cluster = self.stuck = frozenset()
 
+    def answer(self, member: str) -> Answer:
+        note = self.notes[member]
+        was_synced = note is not None and note.view == self.synced_in[member]
+        return Answer(READY, CLUSTER, self.positions[member], note, was_synced=was_synced)
+
     def starters(self) -> set[str]:
         """Everybody who starts a cluster, whomever of the others he can hear."""
-        truth = {name: Answer(READY, CLUSTER, self.positions[name], self.notes[name]) for name in ORDER}
+        truth = {name: self.answer(name) for name in ORDER}
         return {
             own
             for size in range(1, 4)
@@ -138,6 +160,7 @@ def test_whatever_happened_before_a_power_cut_one_member_starts_with_all_that_wa
         machines = Machines()
         for each in ORDER:
             machines.start(each)
+            machines.transfer(each)
         live_on(machines, dice)
         # The cluster is started by some of them, goes on, and all lose their power again.
         for _ in range(dice.randrange(3)):
@@ -150,21 +173,33 @@ def test_whatever_happened_before_a_power_cut_one_member_starts_with_all_that_wa
 
 def live_on(machines: Machines, dice: random.Random) -> None:
     """Let members save, die, stop and come back, and then all lose their power."""
-    for _ in range(dice.randrange(12)):
+    for _ in range(dice.randrange(20)):
         inside = sorted(machines.cluster)
         outside = sorted(set(ORDER) - machines.cluster - machines.stuck)
         if not inside:
             break
-        event = dice.choice(("save", "crash", "leave", "start"))
+        event = dice.choice(("save", "crash", "leave", "start", "transfer", "remember"))
         if event == "save":
             machines.save()
         elif event == "start" and outside:
             machines.start(dice.choice(outside))
-        elif event == "crash":
-            machines.crash(dice.choice(inside))
-        elif event == "leave":
-            machines.leave(dice.choice(inside))
+        elif event != "start":
+            getattr(machines, event)(dice.choice(inside))
     machines.power_cut(dice)
+
+
+@pytest.mark.parametrize("joiner", [Answer(READY), ready(3)], ids=["empty", "outdated"])
+def test_joiners_that_outlived_their_donor_wait_for_it(joiner: Answer) -> None:
+    joiners = {name: replace(joiner, last_view=LastView(name, "9", frozenset("bc"))) for name in "bc"}
+    donor = replace(ready(14), last_view=LastView("a", "8", frozenset("abc")), was_synced=True)
+    assert starters(joiners) == []
+    assert starters(joiners | {"a": donor}) == ["a"]
+
+
+def test_the_last_members_need_nobody_else_when_one_of_them_was_synced() -> None:
+    b, c = (LastView(name, "9", frozenset("bc")) for name in "bc")
+    told = {"b": Answer(READY, last_view=b), "c": replace(ready(14), last_view=c, was_synced=True)}
+    assert starters({name: state_from(each, None).answer for name, each in told.items()}) == ["c"]
 
 
 def test_a_member_without_data_never_starts_what_others_have() -> None:
@@ -209,7 +244,8 @@ def test_restored_data_win_over_newer_ones_that_were_left() -> None:
     assert starters({"a": restored, "b": ready(900), "c": ready(901)}) == ["a"]
     # Whoever ran the former cluster last may have a note that would allow it to start alone.
     note = LastView("run 1", "7", frozenset({"run 1"}))
-    assert starters({"a": restored, "b": replace(ready(900), last_view=note), "c": ready(901)}) == ["a"]
+    last = replace(ready(900), last_view=note, was_synced=True)
+    assert starters({"a": restored, "b": last, "c": ready(901)}) == ["a"]
     # A power cut of all before the others had their copy, and the one with these data is away or has lost them.
     gone = Answer(READY)
     assert starters({"a": gone, "b": replace(ready(900), ended=frozenset({CLUSTER})), "c": ready(901)}) == []

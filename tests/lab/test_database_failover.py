@@ -142,7 +142,7 @@ def test_the_leader_is_killed_and_then_its_host_loses_its_power(database: Databa
 def test_after_a_power_cut_the_newest_data_start_the_cluster(
     database: Database, measured: Measured, order: str
 ) -> None:
-    """Host a, which would start the cluster among equals, has old data."""
+    """Host a, which would start the cluster among equals, has old data. The other two do not need it."""
     cluster, setup = database.cluster, SETUPS[database.engine]
     cluster.lab.power_off("a")
     newest = database.mark()
@@ -152,6 +152,8 @@ def test_after_a_power_cut_the_newest_data_start_the_cluster(
     for host in order:
         if host == needed and setup.waits_for_all:
             waiting(cluster, order[0], needed)
+        if host == "a" == order[-1]:
+            assert database.leader() != "a"
         cluster.lab.power_on(host)
     measured("healthy again by itself after (s)", cluster.ready(setup.started_s))
     assert database.marks() == {newest}
@@ -303,6 +305,8 @@ def test_joiners_start_anew_when_their_only_donor_loses_its_power(database: Data
     until_s = time.monotonic() + STARTED_S
     while all("packets 0 " in cluster.inside(host, "nft", "list", "table", "inet", "stall") for host in "bc"):
         assert time.monotonic() < until_s, "no state transfer has begun"
+    # The two then form the last primary component, without any data.
+    seconds_until(lambda: database.sql("SHOW STATUS LIKE 'wsrep_cluster_size'", "a").endswith("3"))
     cluster.lab.power_off("a")
     for host in "bc":
         cluster.inside(host, "nft", "delete", "table", "inet", "stall")

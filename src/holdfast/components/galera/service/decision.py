@@ -4,7 +4,8 @@ A member that does not run does not change. So all have the same facts, whenever
 
 1. The members of the last primary component can bootstrap without the others. Galera records that component on each
    member's disk before it takes another change. When all members that such a record names are ready and have the same
-   record, nobody else can have gone on after them: that would have taken one of them.
+   record, nobody else can have gone on after them: that would have taken one of them. One of them must also have
+   been synced in that component: Galera records one of joiners just the same, whose donor has left with the data.
 2. Without such a record (a clean stop removes it) every member of the design must be ready.
 3. Of these, the one with the highest position bootstraps; among equals, the first in order.
 
@@ -45,6 +46,7 @@ class Answer:
     - ``last_view``: who was there last, None after a clean stop.
     - ``without``: whom a person has declared lost there. ``why``: what it is busy with.
     - ``ended``: clusters whose data count for nothing, since a restore has left them.
+    - ``was_synced``: it is known to have had all changes while ``last_view`` held.
     """
 
     phase: str
@@ -54,6 +56,7 @@ class Answer:
     without: frozenset[str] = frozenset()
     why: str = ""
     ended: frozenset[str] = frozenset()
+    was_synced: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -112,8 +115,8 @@ def _without_data(answer: Answer) -> Answer:
 
 
 def last_together(ready: Mapping[str, Answer]) -> frozenset[str]:
-    """Return the members of the last primary component, if all of them are ready; else nobody."""
-    for answer in ready.values():
+    """Return the members of the last primary component, if all are ready and one has its data; else nobody."""
+    for answer in (each for each in ready.values() if each.was_synced and not each.is_empty):
         same = {
             each.last_view.own: name
             for name, each in ready.items()

@@ -5,9 +5,13 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 
+from .decision import LastView, read_last_view
+
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 SOCKET = "/run/mysqld/mysqld.sock"
+# Galera's record of the last primary component.
+LAST_VIEW = DATA / "gvwstate.dat"
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.
 COPIES = DATA / ".copies"
 # The script of a state transfer (SST) makes this folder before it deletes the data, and removes it at its end.
@@ -68,10 +72,14 @@ class Leaving:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """Who is in the cluster, and when each member was there ``last`` (Unix time)."""
+    """Who is in the cluster, and when each member was there ``last`` (Unix time).
+
+    ``synced_in``: the `LastView.view` of the last primary component in which this member had all changes.
+    """
 
     members: tuple[str, ...] = ()
     last: dict[str, float] = field(default_factory=dict)
+    synced_in: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +87,14 @@ class Forced:
     """The members that a person has declared lost, for the start that is waiting now."""
 
     without: frozenset[str] = frozenset()
+
+
+def last_view() -> LastView | None:
+    """Return the last primary component as Galera has recorded it; None if it has not, or that cannot be read."""
+    try:
+        return read_last_view(LAST_VIEW.read_text(errors="replace"))
+    except OSError:
+        return None
 
 
 def facts_for_root(path: str) -> Facts:

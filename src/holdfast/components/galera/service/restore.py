@@ -20,11 +20,10 @@ from holdfast.host.waiting import holds_within
 from .archive import archive_binlogs
 from .catalog import Entry, base_of
 from .decision import RESTORES, RUNS
-from .facts import COPIES, DATA, Facts, facts_for_root
+from .facts import COPIES, DATA, LAST_VIEW, Facts, facts_for_root
 from .peers import state_of, states
 from .restore_journal import ARCHIVED, ENDED, RESTORE, ended_here, last_restore, write_ended
 from .restored_copy import copy_in, recover, stop
-from .run import LAST_VIEW
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
 

@@ -17,8 +17,22 @@ from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
-from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by, read_last_view
-from .facts import DATA, EMPTY, FORCED, RECEIVED, SEED_NOTE, SEED_WANTED, UNFINISHED, Facts, Forced, read_facts
+from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by
+from .facts import (
+    DATA,
+    EMPTY,
+    FORCED,
+    LAST_VIEW,
+    RECEIVED,
+    SEED_NOTE,
+    SEED_WANTED,
+    UNFINISHED,
+    Facts,
+    Forced,
+    Seen,
+    last_view,
+    read_facts,
+)
 from .peers import states
 from .restore_journal import ended_here, last_restore, write_ended
 from .roles import REPLICA
@@ -26,8 +40,6 @@ from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, 
 
 SERVER = "/usr/sbin/mariadbd"
 BOOTSTRAP = "--wsrep-new-cluster"
-# Galera's record of the last primary component.
-LAST_VIEW = DATA / "gvwstate.dat"
 # Bash reads it before the script of an SST, which then finds our `mariadb-backup`. Our own PATH would not do: the
 # server puts /usr/bin in front of it.
 SST_ENVIRONMENT = "/usr/local/lib/holdfast/galera-sst/environment"
@@ -65,8 +77,9 @@ def main(facts: Facts) -> None:
         # These data go on as a cluster of their own, which gets its name when it starts.
         cluster, begin = f"restored {restore.since}", f"{NO_CLUSTER}:-1"
     print(f"has position {position} of cluster {cluster}", flush=True)
-    last_view = read_last_view(LAST_VIEW.read_text()) if LAST_VIEW.exists() else None
-    options = wait_for_turn(facts, Answer(READY, cluster, position, last_view, ended=ended))
+    view = last_view()
+    was_synced = view is not None and view.view == records.read_or(Seen, facts.seen, Seen()).synced_in
+    options = wait_for_turn(facts, Answer(READY, cluster, position, view, ended=ended, was_synced=was_synced))
     # Galera would bootstrap by itself from this file. There is one way to do that, and it is `decision.py`.
     LAST_VIEW.unlink(missing_ok=True)
     # A joiner writes its pid file only after the state transfer.

@@ -85,6 +85,7 @@ class MemberState:
     read_only: bool = False
     # While it waits for the others.
     note: tuple[str, str, frozenset[str]] | None = None
+    was_synced: bool = False
     without: frozenset[str] = frozenset()
     seed: Seeding | None = None
     # While its server starts: how many starts have failed in a row, and when this one began (monotonic).
@@ -98,8 +99,8 @@ class MemberState:
     @property
     def answer(self) -> Answer:
         """What `decision.py` needs of it."""
-        view = LastView(*self.note) if self.note else None
-        return Answer(self.phase, self.cluster or NO_CLUSTER, self.position, view, self.without, self.why, self.ended)
+        view, cluster = LastView(*self.note) if self.note else None, self.cluster or NO_CLUSTER
+        return Answer(self.phase, cluster, self.position, view, self.without, self.why, self.ended, self.was_synced)
 
 
 def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
@@ -112,6 +113,7 @@ def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
         position=answer.position,
         ended=answer.ended,
         note=(view.own, view.view, view.members) if view else None,
+        was_synced=answer.was_synced,
         without=answer.without,
         seed=seed,
     )

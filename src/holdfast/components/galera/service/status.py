@@ -23,7 +23,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
-from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, read_facts
+from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_facts
 from .metrics import QUERY, page
 from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
@@ -82,6 +82,8 @@ class Member:
 
     def reconcile(self) -> None:
         """Ask the server how it is, and do what follows from that."""
+        # Before the question: what the server then says is no older than this view.
+        view = last_view()
         try:
             self._server = server = self._ask()
             self._seen_s = time.monotonic()
@@ -97,7 +99,7 @@ class Member:
             return
         if server.serves:
             self._served_s, self._left_out = time.monotonic(), 0
-            self._remember(server)
+            self._remember(server, view.view if view else "")
         elif not server.primary and time.monotonic() - self._served_s > ALONE_S:
             self._served_s = time.monotonic()
             self._rejoin()
@@ -149,15 +151,16 @@ class Member:
     def _starting(self) -> MemberState:
         return records.read_or(MemberState, self.facts.starting, MemberState(BUSY, why=self._why))
 
-    def _remember(self, server: ServerStatus) -> None:
-        """Write down who is in the cluster: `force.py` says from that what would be lost."""
+    def _remember(self, server: ServerStatus, view: str) -> None:
+        """Write down who is in the cluster, for `force.py`; and that this member is synced in it, for `run.py`."""
         if self._writing.is_alive():
             return
         seen = records.read_or(Seen, self.facts.seen, Seen())
-        if server.members == seen.members and time.monotonic() - self._remembered_s < REMEMBER_S:
+        unchanged = (server.members, view) == (seen.members, seen.synced_in)
+        if unchanged and time.monotonic() - self._remembered_s < REMEMBER_S:
             return
         self._remembered_s = time.monotonic()
-        seen = Seen(server.members, seen.last | dict.fromkeys(server.members, time.time()))
+        seen = Seen(server.members, seen.last | dict.fromkeys(server.members, time.time()), view)
         # Beside the polling: a busy disk may take longer than `FRESH_S` to flush it.
         self._writing = threading.Thread(target=records.write, args=(self.facts.seen, seen), daemon=True)
         self._writing.start()
