@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera.service import facts, reload, replication, site, status, switchover
+from holdfast.components.galera.service import facts, force, reload, replication, site, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
 from holdfast.components.galera.service.standby import Heartbeat, Lineage
@@ -383,3 +383,16 @@ def test_a_dump_exists_only_if_it_is_complete(
     with pytest.raises(Failed, match="mariadb-dump: exit code 2") if exit_code else nullcontext():
         replication.dump(tmp_path / "copies/dump.gz")
     assert [each.name for each in (tmp_path / "copies").iterdir()] == left
+
+
+@pytest.mark.parametrize(("cluster", "words"), [("", "ALL DATA"), ("one", "nothing that was saved later is on it")])
+def test_forcing_says_when_only_the_missing_member_has_data(
+    cluster: str, words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """What a member has noted of the others outlives its own data."""
+    own: Any = SimpleNamespace(own="b", members=dict.fromkeys("abc"), seen=tmp_path / "seen.json")
+    records.write(own.seen, facts.Seen(last={"a": 1.0, "b": 2.0, "c": 2.0}))
+    monkeypatch.setattr(force, "states", lambda *_: dict.fromkeys("bc", MemberState(READY, cluster=cluster)))
+    with pytest.raises(SystemExit, match="nothing was done"):
+        force.main(own, [])
+    assert words in capsys.readouterr().out

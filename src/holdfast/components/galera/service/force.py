@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from holdfast.host import records
 
-from .decision import READY
+from .decision import READY, valid
 from .facts import FORCED, Facts, Forced, Seen, read_facts
 from .peers import states
 
@@ -25,8 +25,9 @@ def main(facts: Facts, gone: list[str]) -> None:
     if not missing:
         sys.exit("every member answers: there is nothing to force")
     last = records.read_or(Seen, facts.seen, Seen()).last
+    answers = valid({name: state.answer for name, state in found.items()})
     for name in missing:
-        print(cost(name, last))
+        print(cost(name, last, others_have_data=not all(each.is_empty for each in answers.values())))
     if sorted(gone) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
     records.write(FORCED, Forced(frozenset(missing)))
@@ -37,8 +38,10 @@ def main(facts: Facts, gone: list[str]) -> None:
     )
 
 
-def cost(name: str, last: dict[str, float]) -> str:
+def cost(name: str, last: dict[str, float], *, others_have_data: bool) -> str:
     """Say what is lost with a member. ``last``: when each was seen in the cluster, in seconds."""
+    if not others_have_data:
+        return f"{name} does not answer, and no member that does has any data: ALL DATA that it has would be lost"
     if name not in last:
         return f"{name} does not answer, and was never seen in the cluster from here: all that it has would be lost"
     at = datetime.fromtimestamp(last[name], UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
