@@ -24,3 +24,17 @@ FOLLOWING = State(1, is_open=False, follows=True)
 )
 def test_the_next_step(term: Term, own: State, far: State, step: Step) -> None:
     assert next_step("here", term, own, {"z": far.report()})[0] is step
+
+
+@pytest.mark.parametrize(
+    ("own", "origin", "may"),
+    [
+        pytest.param(State(origin="new"), "first", True, id="a new standby"),
+        pytest.param(State(until=5, origin="first"), "first", True, id="following"),
+        pytest.param(State(until=5, origin="first"), "new", False, id="the other folder was made again"),
+        pytest.param(State(opened=1, origin="first"), "new", False, id="the same, after a switch"),
+        pytest.param(State(until=5), "new", False, id="the same, after an upgrade"),
+    ],
+)
+def test_files_are_replaced_only_from_their_own_origin(own: State, origin: str, may: bool) -> None:
+    assert own.may_copy(State(origin=origin).report()) is may

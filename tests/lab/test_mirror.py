@@ -1,5 +1,6 @@
 """Shared files follow to a second site, and a planned switch loses none."""
 
+import json
 import threading
 import time
 from collections.abc import Iterator
@@ -10,7 +11,8 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.components.rsync.build import PORT
+from holdfast.components.rsync.build import MIRROR, PORT, SERVER
+from holdfast.components.rsync.service.__main__ import PAUSE_S
 from holdfast.lab import partitions
 from holdfast.lab.computer import run
 from lab.cluster import LabCluster
@@ -114,3 +116,25 @@ def test_what_only_a_lost_site_had_is_put_aside_when_it_returns(sites: LabCluste
     assert listing(sites, "a") == listing(sites, "z")
     assert as_app(sites, "z", "cat new") == "2\n"
     assert "last" in replaced(sites, "a")
+
+
+def test_the_standby_keeps_its_files_when_the_site_in_charge_has_lost_them(sites: LabCluster) -> None:
+    sites.holdfast("site", "switch", "south", "-y")
+    as_app(sites, "z", "echo 3 > precious")
+    seconds_until(lambda: listing(sites, "a") == listing(sites, "z"))
+    before = listing(sites, "a")
+    # What a new volume has: neither the mirror's state nor any upload.
+    sites.inside("z", "systemctl", "stop", MIRROR, SERVER)
+    sites.inside("z", "find", f"{ROOT}/.mirror.json", f"{ROOT}/app", "-not", "-path", f"{ROOT}/app", "-delete")
+    sites.inside("z", "systemctl", "start", MIRROR)
+    seconds_until(lambda: sites.inside("z", "cat", f"{ROOT}/.mirror.json", check=False))
+    # The old folder's last report must be gone, as it is after a reinstallation.
+    time.sleep(PAUSE_S)
+    sites.inside("z", "systemctl", "start", SERVER)
+    seconds_until(lambda: "these files stay as they are" in json.dumps(sites.status()))
+    time.sleep(2 * PAUSE_S)
+    assert listing(sites, "a") == before != listing(sites, "z")
+    sites.inside("a", "rm", f"{ROOT}/.mirror.json")
+    seconds_until(lambda: listing(sites, "a") == listing(sites, "z"))
+    assert "precious" in replaced(sites, "a")
+    sites.healthy()

@@ -7,18 +7,20 @@ import os
 import random
 import sys
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from uuid import uuid4
 
 from holdfast.host import files, locks, records, sites
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
-from holdfast.model.site_state import SiteView, Term
+from holdfast.model.site_state import Report, SiteView, Term
 
 from .copying import GROUP, TICK_S, Settings, copy
-from .steps import State, Step, next_step
+from .steps import State, Step, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
@@ -48,7 +50,7 @@ def set_mode(mode: int) -> None:
         print("the folder is open" if mode == OPEN else "the folder is closed")
 
 
-def take(step: Step, sources: tuple[str, ...], settings: Settings, state: State, term: Term) -> State:
+def take(step: Step, sources: Mapping[str, Report], settings: Settings, state: State, term: Term) -> State:
     """Take a step, and return the state after it. Raises Failed, OSError."""
 
     def same_term() -> None:
@@ -61,22 +63,30 @@ def take(step: Step, sources: tuple[str, ...], settings: Settings, state: State,
         return replace(state, term=term.number, is_open=False, follows=False)
     begun = time.time()
     if sources:
-        copy(settings, random.choice(sources), same_term)  # noqa: S311
+        host, source = random.choice(list(sources.items()))  # noqa: S311
+        if not state.may_copy(source):
+            raise Failed(
+                "the other site has another folder, perhaps an empty one: these files stay as they are. "
+                f"To replace them with the other site's, remove {settings.root}/{STATE} here"
+            )
+        copy(settings, host, same_term)
+        state = replace(state, origin=origin_of(source))
     if step is Step.COPY:
         return replace(state, follows=True, until=begun)
-    return State(term.number, opened=term.number)
+    return State(term.number, opened=term.number, origin=state.origin)
 
 
-def due(settings: Settings, copied_s: float) -> tuple[Step, tuple[str, ...], State, Term] | None:
+def due(settings: Settings, copied_s: float) -> tuple[Step, Mapping[str, Report], State, Term] | None:
     """Report, keep the folder's mode right, and return the step that is due. Raises Failed, OSError."""
     state, view = look(settings)
-    step, sources = next_step(settings.site, view.term, state, view.reports(settings.layer, settings.far))
+    far = view.reports(settings.layer, settings.far)
+    step, sources = next_step(settings.site, view.term, state, far)
     if step is not Step.CLOSE:
         set_mode(OPEN if state.is_open else CLOSED)
     if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
         Path(settings.run, "failure").unlink(missing_ok=True)
         return None
-    return step, sources, state, view.term
+    return step, {host: far[host] for host in sources}, state, view.term
 
 
 def work(settings: Settings) -> None:
@@ -103,7 +113,7 @@ def reconcile(settings: Settings) -> None:
         with locks.locked(Path.cwd() / LOCK, timeout_s=0):
             time.sleep(SETTLE_S)
             if not STATE.exists():
-                save(State())
+                save(State(origin=uuid4().hex))
             work(settings)
     except locks.Busy:
         # The host that works may be replacing the state right now. A report that stays away is noticed anyway.

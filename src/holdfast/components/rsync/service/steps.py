@@ -15,6 +15,7 @@ class State:
 
     ``term``: in which it was last opened or closed. ``follows``: the last copy, made in that term, was complete.
     ``until``: when the last complete copy began (Unix time). ``opened``: the last term in which it was in charge.
+    ``origin``: names the folder from which these files descend; a copy inherits it.
     """
 
     term: int = 0
@@ -22,10 +23,21 @@ class State:
     follows: bool = False
     until: float = 0.0
     opened: int = 0
+    origin: str = ""
 
     def report(self) -> Report:
         """Return what the other hosts are told."""
-        return Report(self.term, self.is_open, not self.is_open, self.follows, [self.opened], self.until, {})
+        details = {"origin": self.origin}
+        return Report(self.term, self.is_open, not self.is_open, self.follows, [self.opened], self.until, details)
+
+    def may_copy(self, source: Report) -> bool:
+        """Tell whether a copy may replace these files. A folder that was lost and made again has another origin."""
+        return origin_of(source) == self.origin or not (self.until or self.opened)
+
+
+def origin_of(report: Report) -> str:
+    """Return the `State.origin` in a report; "" for a folder that is older than this field."""
+    return str(report.details.get("origin", ""))
 
 
 def next_step(site: str, term: Term, state: State, far: Mapping[str, Report]) -> tuple[Step, tuple[str, ...]]:
