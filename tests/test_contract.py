@@ -282,18 +282,6 @@ def test_every_value_is_declared(layout: str) -> None:
     assert {secret.name for secret in made.secrets()} <= named, "a secret that no file uses is dead"
 
 
-@pytest.mark.parametrize("component", list(registry()))
-def test_a_probe_names_only_units_that_its_host_has(component: str) -> None:
-    """`status` would give a missing one as the cause of whatever is wrong."""
-    made = home(component)
-    for member in made.of(component):
-        parts = [part for each in made.on(member.host) for part in made.parts[each]]
-        there = {part.name for part in parts if isinstance(part, Unit)}
-        there |= {Path(part.path).name for part in parts if isinstance(part, File)}
-        asked = registry()[component].probes(made.contexts[member])
-        assert {unit for probe in asked for unit in probe.units} <= there
-
-
 @pytest.mark.parametrize("layout", list(LAYOUTS))
 def test_every_touched_unit_is_one_of_the_member(layout: str) -> None:
     strangers = {

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 import house
+from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.model.member import Member
-from holdfast.model.parts import Directory, File, Package, User, key_of
+from holdfast.model.parts import Directory, File, Package, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner.log_excerpts import JournalLine, failure_reason, was_stopped
 from holdfast.runner.onhost import evidence, users
@@ -26,6 +27,7 @@ from holdfast.runner.root_causes import (
     unit_cause,
     units_of,
 )
+from test_contract import home
 
 NOW_S = 1_800_000_000.0
 
@@ -247,3 +249,15 @@ def test_what_somebody_changed_is_told_and_what_is_only_planned_is_not() -> None
 
     assert [each.what for each in seen("a")] == [f"{file.path} was changed by hand"]
     assert seen("b") == ()
+
+
+@pytest.mark.parametrize("component", list(registry()))
+def test_a_probe_names_only_units_that_its_host_has(component: str) -> None:
+    """`status` would give a missing one as the cause of whatever is wrong."""
+    made = home(component)
+    for member in made.of(component):
+        parts = [part for each in made.on(member.host) for part in made.parts[each]]
+        there = {part.name for part in parts if isinstance(part, Unit)}
+        there |= {Path(part.path).name for part in parts if isinstance(part, File)}
+        asked = registry()[component].probes(made.contexts[member])
+        assert {unit for probe in asked for unit in probe.units} <= there
