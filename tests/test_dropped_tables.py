@@ -29,6 +29,7 @@ def page(oid: int, *rows: tuple[str, bytes]) -> bytes:
         content[end : end + len(row)] = row
         items += struct.pack("=I", end | (1 if name else 3) << 15 | len(row) << 17)
     content[24 : 24 + len(items)] = items
+    struct.pack_into("=H", content, 12, 24 + len(items))
     return bytes(content)
 
 
@@ -110,3 +111,8 @@ def test_only_timelines_that_led_to_the_present_one_count(tmp_path: Path) -> Non
         ("000000030000000000000004", "000000030000000000000004", float("inf")),
         ("000000010000000000000003", "000000010000000000000004", 0xA00000),
     ]
+
+
+def test_what_lies_behind_the_line_pointers_of_a_page_is_no_row() -> None:
+    full = ORDERS[:36] + struct.pack("=I", 0x7FFF | 1 << 15) + ORDERS[40:]
+    assert dropped_tables.Row(4, 1663, 5, 1259, 0).columns_on(full) == b""

@@ -23,9 +23,9 @@ DROPPED = re.compile(r"; dropped stats: ([\d/ ]+)")
 LOCKED = re.compile(r"xid \d+ db (\d+) rel (\d+)")
 # The OIDs of three catalogues. Their files may have other numbers: pg_filenode.map says which.
 DATABASES, TABLES, TYPES = 1262, 1259, 1247
-# Of a page: its size, the offset of its line pointers, and LP_NORMAL. Of a row: the offsets of t_hoff and
-# pg_class.relkind.
-PAGE, ITEMS, NORMAL, HEADER, KIND = 8192, 24, 1, 22, 115
+# Of a page: its size, the offsets of pd_lower and of its line pointers, and LP_NORMAL. Of a row: the offsets of
+# t_hoff and pg_class.relkind.
+PAGE, LOWER, ITEMS, NORMAL, HEADER, KIND = 8192, 12, 24, 1, 22, 115
 # The relkinds that hold data. A row that is lost may have been one of them.
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Nobody wants that one back.
@@ -171,7 +171,10 @@ class Row:
 
     def columns_on(self, page: bytes) -> bytes:
         """Return the columns of whatever row a page has in this place; nothing if it has none."""
-        (item,) = struct.unpack_from("=I", page, ITEMS + 4 * (self.offset - 1))
+        pointer = ITEMS + 4 * (self.offset - 1)
+        if pointer >= struct.unpack_from("=H", page, LOWER)[0]:
+            return b""
+        (item,) = struct.unpack_from("=I", page, pointer)
         start, flags, length = item & 0x7FFF, item >> 15 & 3, item >> 17
         return page[start + page[start + HEADER] : start + length] if flags == NORMAL else b""
 
