@@ -1,13 +1,14 @@
 """Backups: where they are kept, when one is due, and what several members say together."""
 
 import json
+import time
 from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
 from holdfast.components.pgbackrest.inventory import read_inventory
-from holdfast.components.pgbackrest.service import restoring
+from holdfast.components.pgbackrest.service import listing, restoring
 from holdfast.components.pgbackrest.service.backups import INVALID, due_kind
 from holdfast.components.pgbackrest.service.engine import reason
 from holdfast.components.pgbackrest.service.listing import unrestorable
@@ -256,3 +257,21 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
             restoring.is_backed_up("/data")
     else:
         assert restoring.is_backed_up("/data") is found
+
+
+def test_repositories_are_checked_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Since PostgreSQL 17, the second of two WAL switches at once names the new segment, which nothing fills."""
+    events = []
+
+    def check(*_: object, **__: object) -> None:
+        events.append("begun")
+        time.sleep(0.05)
+        events.append("ended")
+
+    backup = {"archive": {"start": "0"}, "timestamp": {"stop": 1}}
+    answers = {"stanzas": ("shop",), "repositories": (1, 2), "info": [], "current_backups": [backup], "leads": True}
+    for name, answer in (answers | {"segments": {}, "archived_until": 1}).items():
+        monkeypatch.setattr(listing, name, lambda *_, answer=answer: answer)
+    monkeypatch.setattr(listing, "pgbackrest", check)
+    listing.list_repositories(thorough=True)
+    assert events == ["begun", "ended"] * 2

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from holdfast.components.pgbackrest.build import PROGRAM
@@ -17,7 +18,9 @@ def inventory(context: Context, thorough: bool) -> Inventory:
     """Ask a member for all repositories that it reaches."""
     places = {each.number: each.place for each in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *(("--try",) if thorough else ()))
-    return Inventory(argv, lambda output: read_inventory(output, places))
+    asked = Inventory(argv, lambda output: read_inventory(output, places))
+    # The repositories are checked one after the other.
+    return replace(asked, timeout_s=asked.timeout_s * len(places)) if thorough else asked
 
 
 def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:

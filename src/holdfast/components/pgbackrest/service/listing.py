@@ -1,8 +1,10 @@
 """The contents of all repositories that this host reaches."""
 
+from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from threading import Lock
 
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest
@@ -28,6 +30,8 @@ from .wal import gaps, segments
 
 # The errors of a repository that answers, and has no backup.
 EMPTY = ("no backup yet", "missing stanza path", "missing stanza data", "no valid backups")
+# Of two checks at once, one may have no WAL to switch. It then waits for a segment that a quiet database never ends.
+CHECK_LOCKS = defaultdict[str, Lock](Lock)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +71,8 @@ def list_repository(path: Path, stanza: str, number: int, thorough: bool = False
         listing = replace(listing, backups=made, newest=newest, gaps=unrestorable(made, there))
         if thorough and leads(stanza):
             check = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
-            pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check, timeout_s=STANZA_TIMEOUT_S)
+            with CHECK_LOCKS[stanza]:
+                pgbackrest(FOLDER / f"push-{number}.conf", stanza, *check, timeout_s=STANZA_TIMEOUT_S)
     except Failed as error:
         return replace(listing, error=str(error))
     return listing
