@@ -4,6 +4,7 @@ import json
 import time
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -58,8 +59,16 @@ def test_a_timer_that_is_a_minute_early_skips_no_turn(period_s: float) -> None:
 
 
 @pytest.mark.parametrize(("took_s", "pause_s"), [(1, 60), (100, 1000), (5 * HOUR_S, DAY_S)])
-def test_a_failed_backup_waits_ten_times_as_long_as_it_ran_within_bounds(took_s: float, pause_s: float) -> None:
-    assert retry_at(NOON - took_s, NOON) == NOON + pause_s
+def test_a_failed_retry_waits_ten_times_as_long_as_it_ran_within_bounds(took_s: float, pause_s: float) -> None:
+    assert retry_at(NOON - took_s, NOON, was_retry=True) == NOON + pause_s
+
+
+def test_postgres_backs_off_from_the_second_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backups, "back_up", fail)
+    monkeypatch.setattr(backups, "time", SimpleNamespace(time=count(NOON, 100).__next__))
+    first = backups.try_backup("shop", 1, "full", backups.Progress())
+    pause_s = first.again - (NOON + 100)
+    assert (pause_s, backups.try_backup("shop", 1, "full", first).again - (NOON + 300)) == (60, 1000)
 
 
 def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -71,9 +80,10 @@ def test_postgres_retries_after_the_pause_and_not_before(monkeypatch: pytest.Mon
     assert backups.back_up_if_due("shop", 1, "02:30", replace(first, again=1)).again > time.time()
 
 
-def test_mariadb_retries_after_the_pause_and_not_before() -> None:
-    known = Progress(places={"b": Archived()}, backup=BackupRun(NOON - 100, 100, {"b": "the disk is full"}))
-    assert [archive.due_repositories(NOON + each, "02:30", known) for each in (999, 1001)] == [[], ["b"]]
+@pytest.mark.parametrize(("was_retry", "pause_s"), [(False, 60), (True, 1000)])
+def test_mariadb_retries_after_the_pause_and_not_before(was_retry: bool, pause_s: float) -> None:
+    known = Progress(places={"b": Archived()}, backup=BackupRun(NOON - 100, 100, {"b": "it is full"}, was_retry))
+    assert [archive.due_repositories(NOON + pause_s + each, "02:30", known) for each in (-1, 1)] == [[], ["b"]]
 
 
 @pytest.fixture
@@ -86,6 +96,13 @@ def mariadb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.setattr(archive, "local_binlogs", lambda: [archive.Binlog("", "binlog.1", 0, 9, 0)])
     monkeypatch.setattr(archive, "upload", lambda _facts, repository, *_: facts.uploads.append(repository))
     return facts
+
+
+def test_mariadb_backs_off_from_the_second_failure(mariadb: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(archive, "upload", fail)
+    for was_retry in (False, True):
+        archive.back_up(mariadb)
+        assert archive_progress.progress().backup.was_retry is was_retry
 
 
 def test_the_scheduled_backup_of_mariadb_after_a_manual_one_does_nothing(mariadb: Any) -> None:

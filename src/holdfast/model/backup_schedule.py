@@ -8,7 +8,7 @@ DAY_S = 24 * HOUR_S
 WEEK_S = 7 * DAY_S
 # For commands whose run time grows with the data: a day for each terabyte.
 DATA_TIMEOUT_S = 7 * DAY_S
-# A failed backup waits this many times as long as it ran, so retries take a tenth of the host's time at most.
+# A failed retry waits this many times as long as it ran, so retries take a tenth of the host's time at most.
 RETRY_FACTOR = 10
 MIN_RETRY_S, MAX_RETRY_S = 60.0, DAY_S
 # The weekly restore test begins this many hours after the daily backup.
@@ -33,9 +33,13 @@ def is_due(now: float, last: float, period_s: float) -> bool:
     return now - last > period_s - min(period_s / 6, HOUR_S)
 
 
-def retry_at(begun: float, failed: float) -> float:
-    """Return when a failed backup may be retried. An operator's own command never waits for that."""
-    return failed + min(max(RETRY_FACTOR * (failed - begun), MIN_RETRY_S), MAX_RETRY_S)
+def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
+    """Return when a failed backup may be retried. An operator's own command never waits for that.
+
+    The first retry comes soon: a single failure mostly means that a host restarted in the middle.
+    """
+    backoff_s = RETRY_FACTOR * (failed - begun) if was_retry else 0.0
+    return failed + min(max(backoff_s, MIN_RETRY_S), MAX_RETRY_S)
 
 
 def restore_test_calendar(schedule: str, hosts: Sequence[str], host: str) -> str:

@@ -143,7 +143,7 @@ def send(facts: Facts, repository: str, local: Sequence[Binlog], known: Archived
 def due_repositories(now: float, schedule: str, known: Progress) -> list[str]:
     """Return the repositories that answer and have no backup of today, or a gap in the binlog since the last."""
     last = known.backup
-    if last.wrong and now < retry_at(last.at, last.at + last.took):
+    if last.wrong and now < retry_at(last.at, last.at + last.took, was_retry=last.was_retry):
         return []
     answering = ((name, each) for name, each in known.places.items() if not each.why)
     return [name for name, each in answering if each.gap or is_backup_due(now, schedule, each.backup)]
@@ -165,8 +165,10 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
                 upload(facts, repository, "full", "all.mbstream", words, "bash", "-c", BACKUP)
             except Failed as error:
                 failures[repository] = str(error)
-        newest = begun if len(failures) < len(repositories) else progress().newest_backup
-        record(places={}, backup=BackupRun(begun, time.time() - begun, failures), newest_backup=newest)
+        before = progress()
+        run = BackupRun(begun, time.time() - begun, failures, was_retry=bool(before.backup.wrong))
+        newest = begun if len(failures) < len(repositories) else before.newest_backup
+        record(places={}, backup=run, newest_backup=newest)
         return failures
 
 

@@ -36,6 +36,7 @@ class BackupRun:
     at: float = 0
     took: float = 0
     wrong: dict[str, str] = field(default_factory=dict)
+    was_retry: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -157,7 +157,7 @@ def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress
         return replace(known, why="", newest=newest_end(current_backups(info(OWN, stanza, number))))
     except Failed as error:
         print(f"{stanza}: {error}", flush=True)
-        return replace(known, why=str(error), again=retry_at(begun, time.time()))
+        return replace(known, why=str(error), again=retry_at(begun, time.time(), was_retry=bool(known.why)))
 
 
 def back_up(stanza: str, number: int, kind: str) -> None:
