@@ -61,6 +61,20 @@ def test_only_data_of_an_unfinished_transfer_are_removed(
     assert names_in(tmp_path) == after
 
 
+def test_a_server_starts_without_the_connection_to_the_other_site(tmp_path: Path) -> None:
+    """A power cut leaves its files empty: "Initialized Master_info from 'master-other_site.info' failed"."""
+    connection = ("master-other_site.info", "relay-log-other_site.info", "relay-other_site.000001")
+    lay(tmp_path, "ibdata1", "binlog.000001", "multi-master.info", *connection)
+    run.reset_replication(tmp_path)
+    assert names_in(tmp_path) == {"ibdata1", "binlog.000001"}
+
+
+def test_a_replication_that_is_not_ours_stays(tmp_path: Path) -> None:
+    lay(tmp_path, "multi-master.info", "master-old_server.info")
+    run.reset_replication(tmp_path)
+    assert names_in(tmp_path) == {"multi-master.info", "master-old_server.info"}
+
+
 def test_restored_data_are_not_taken_for_an_unfinished_transfer(tmp_path: Path) -> None:
     lay(tmp_path, "half", ".sst/other-half", ".copies/restored/new")
     for script, left in ((PUT_IN_PLACE, {"new"}), (TAKE_BACK, {"half", ".sst"})):

@@ -10,6 +10,8 @@ from .decision import LastView, read_last_view
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
 SOCKET = "/run/mysqld/mysqld.sock"
+# Replication from the other site has a name: Galera would obey the filters of the connection without one, too.
+SITE_CONNECTION = "other_site"
 # Galera's record of the last primary component.
 LAST_VIEW = DATA / "gvwstate.dat"
 # On the disk of the data: copies that are restored beside the database. The server takes it for no database.

@@ -9,11 +9,10 @@ from pathlib import Path
 from holdfast.host import commands, files
 
 from .accounts import REPLICATOR
-from .facts import SOCKET, Facts
+from .facts import SITE_CONNECTION, SOCKET, Facts
 from .session import Session, quoted
 
-# Galera would obey the filters of the connection without a name, too.
-CONNECTION = "'other_site'"
+CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
 LOCAL = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)

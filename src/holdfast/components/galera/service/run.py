@@ -26,6 +26,7 @@ from .facts import (
     RECEIVED,
     SEED_NOTE,
     SEED_WANTED,
+    SITE_CONNECTION,
     UNFINISHED,
     Facts,
     Forced,
@@ -71,6 +72,7 @@ def main(facts: Facts) -> None:
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
     make_whole(DATA)
+    reset_replication(DATA)
     cluster, position = recovered()
     begin, ended = f"{cluster}:{position}", ended_here(facts)
     if cluster in ended and is_restored(cluster, restore := last_restore()):
@@ -152,6 +154,16 @@ def is_half_installed(data: Path) -> bool:
     # `INSTALL` writes this file last.
     last = data / "mariadb_upgrade_info"
     return unused and (data / "ibdata1").exists() and not (last.exists() and last.stat().st_size)
+
+
+def reset_replication(data: Path) -> None:
+    """Remove the connection to the other site, which `site.py` makes again from the binlog. Raises OSError.
+
+    The server does not flush its master info file, and refuses to start with one that a power cut has left empty.
+    """
+    if found := sorted(data.glob(f"*-{SITE_CONNECTION}.*")):
+        for path in (data / "multi-master.info", *found):
+            files.remove(path)
 
 
 def recovered() -> tuple[str, int]:
