@@ -20,6 +20,10 @@ _OPENING = (
 _LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
 # No such table, no such database.
 MISSING = (1146, 1049)
+NO_SUCH_SESSION = 1094
+_SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
+    LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID
+    WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
 
 
 class Disconnected(Failed):
@@ -107,3 +111,17 @@ def change_writer(session: Session, former: str, new: str) -> None:
     """Make a member the writer, if ``former`` still is. Raises Failed."""
     change = f"UPDATE holdfast.writer SET name = {quoted(new)} WHERE name = {quoted(former)}"  # noqa: S608
     session.query(change, timeout_s=10.0)
+
+
+def clients(session: Session) -> dict[str, bool]:
+    """Return the id of each client's session, and whether it is in a statement or a transaction."""
+    return {number: busy != "0" for number, busy in map(str.split, session.query(_SESSIONS))}
+
+
+def kill(session: Session, number: str) -> None:
+    """End a session that may have ended by itself."""
+    try:
+        session.query(f"KILL {number}")
+    except SqlError as error:
+        if error.code != NO_SUCH_SESSION:
+            raise

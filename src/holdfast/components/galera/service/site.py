@@ -20,10 +20,12 @@ from . import replication
 from .accounts import REPLICATOR
 from .facts import COPIES, Facts, read_facts
 from .replication import TIMEOUT_S, Source, disconnect, link_of, logged
-from .session import MISSING, Session, SqlError, quoted
+from .session import MISSING, Session, SqlError, clients, kill, quoted
 from .standby import Heartbeat, Lineage, Step, leading_step, may_write, standby_step
 
 POLL_S, BEAT_S, RETRY_S = 0.25, 1.0, 2.0
+# By then the routers of both sites have given a member up: those at the other site need two checks, a second apart.
+ALL_ROUTERS_S = 2.5
 HEARTBEAT, LINEAGE = f"{REPLICATOR}.heartbeat", "holdfast.lineage"
 # The details in the other site's reports are untyped.
 TROUBLE = (Failed, OSError, ValueError, LookupError, TypeError)
@@ -157,10 +159,24 @@ def copy(member: Member, host: str, writer: Report) -> None:
     fetched.unlink()
 
 
+def is_writable(session: Session) -> bool:
+    """Tell whether clients may write."""
+    return session.query("SELECT @@read_only + 0") == ["0"]
+
+
 def set_writable(session: Session, wanted: bool) -> None:
     """Let clients write, or not. The server first waits for commits that are under way."""
-    if session.query("SELECT @@read_only + 0") == [str(int(wanted))]:
+    if is_writable(session) != wanted:
         session.query(f"SET GLOBAL read_only = {int(not wanted)}", TIMEOUT_S)
+
+
+def demote(session: Session) -> None:
+    """Stop writes, then end all sessions: one that stayed would read stale rows once the other site writes."""
+    set_writable(session, False)
+    # A client that is killed earlier comes straight back.
+    time.sleep(ALL_ROUTERS_S)
+    for number in clients(session):
+        kill(session, number)
 
 
 def membership(session: Session) -> tuple[str | None, str, list[str]]:
@@ -179,8 +195,8 @@ def membership(session: Session) -> tuple[str | None, str, list[str]]:
 def reconcile(member: Member) -> Report:
     """Take one step, and return how this member is then. Raises one of `TROUBLE`."""
     session, view = member.session, sites.view()
-    if view.term.site != member.site:
-        set_writable(session, False)
+    if view.term.site != member.site and is_writable(session):
+        demote(session)
     writer, cluster, present = membership(session)
     if writer != member.facts.own:
         disconnect(session)

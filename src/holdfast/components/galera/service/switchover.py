@@ -16,7 +16,7 @@ from holdfast.host.waiting import polls, wait_until
 from .facts import Facts, Leaving, read_facts
 from .peers import state_of, states
 from .roles import REPLICA, SYNCED, WRITER
-from .session import Session, SqlError, change_writer
+from .session import Session, change_writer, clients, kill
 from .state import MemberState
 
 TIMEOUT_S = 20.0
@@ -26,9 +26,6 @@ ROUTERS_S = 0.5
 DRAIN_S = 2.5
 # The server refreshes INNODB_TRX no more often.
 POLL_S = 0.12
-NO_SUCH_SESSION = 1094
-_SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
-    LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID WHERE HOST LIKE '%:%'"""
 
 
 def switch_over(facts: Facts, session: Session, target: str) -> str:
@@ -61,11 +58,6 @@ def successor(others: Mapping[str, MemberState], target: str) -> str:
     return target or max(synced, key=lambda name: others[name].position)
 
 
-def clients(session: Session) -> dict[str, bool]:
-    """Return the id of each client's session, and whether it is in a statement or a transaction."""
-    return {number: busy != "0" for number, busy in map(str.split, session.query(_SESSIONS))}
-
-
 def persistent_sessions(session: Session) -> set[str]:
     """Return the sessions that outlast a request. The server does not tell their age, so they are watched."""
     found = set(clients(session))
@@ -87,15 +79,6 @@ def drain(session: Session, persistent: set[str]) -> int:
         if not (busy := len(found) - len(idle)):
             break
     return busy
-
-
-def kill(session: Session, number: str) -> None:
-    """End a session that may have ended by itself."""
-    try:
-        session.query(f"KILL {number}")
-    except SqlError as error:
-        if error.code != NO_SUCH_SESSION:
-            raise
 
 
 if __name__ == "__main__":
