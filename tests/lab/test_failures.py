@@ -55,9 +55,9 @@ def parts(design: Design, component: str) -> list[Unit]:
 def weaknesses_of(design: Design, cost: Cost) -> tuple[bool, bool]:
     """Whether pages and orders are served in the end."""
     away = {name for name, outage in cost.outages.items() if outage.lasts}
-    door = {design.serving(kind) for kind in ("edge", "app")} | {"keepalived"}
+    door = {design.serving(kind) for kind in ("edge", "app")} | {"keepalived", "haproxy"}
     pages = away.isdisjoint(door)
-    return pages, pages and away.isdisjoint({design.serving("database"), "haproxy"})
+    return pages, pages and design.serving("database") not in away
 
 
 def served(cluster: LabCluster, failure: Failure) -> tuple[bool, bool]:
