@@ -1,5 +1,7 @@
 """A database member that cannot follow, and how much WAL an absent one may keep: what postgres-upkeep decides."""
 
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -7,10 +9,12 @@ import pytest
 from holdfast.components.postgres.service.maintenance import (
     MIB,
     follows,
+    rebuild,
     slot_limit_mb,
     why_beyond_repair,
     why_not_now,
 )
+from holdfast.host import commands
 
 GIB = 1024 * MIB
 # Of a lab: the replica was off until its slot and the log it needed were gone.
@@ -90,3 +94,19 @@ def test_a_leader_and_who_streams_from_it_are_left_alone() -> None:
     assert follows({"role": "replica", "replication_state": "streaming"})
     assert not follows({"role": "replica", "replication_state": "in archive recovery"})
     assert not follows({"role": "replica"})
+
+
+@pytest.mark.parametrize(("state", "sent"), [("streaming", []), ("in archive recovery", ["/reinitialize"])])
+def test_a_replica_that_was_rewound_while_it_waited_its_turn_is_not_rebuilt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, sent: list[str]
+) -> None:
+    answers = {
+        "/patroni": {"role": "replica", "replication_state": state},
+        "/cluster": {"members": [{"name": "a", "role": "leader", "state": "running"}]},
+    }
+    asked: list[str] = []
+    api: Any = SimpleNamespace(try_to_ask=answers.get, ask=lambda path, *_: asked.append(path))
+    facts: Any = SimpleNamespace(unit="patroni.service", upkeep=str(tmp_path))
+    monkeypatch.setattr(commands, "run", lambda *_: SimpleNamespace(stdout=FORKED * 20))
+    rebuild(facts, api, "c", wait_s=0.0)
+    assert asked == sent

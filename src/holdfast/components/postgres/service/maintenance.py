@@ -147,6 +147,9 @@ def rebuild(facts: Facts, api: Api, name: str, wait_s: float) -> None:
         return
     # Another member may be about to do the same.
     time.sleep(wait_s)
+    # Patroni may have rewound it meanwhile.
+    if follows(api.try_to_ask("/patroni")):
+        return
     if against := why_not_now(api.try_to_ask("/cluster"), name):
         print(f"this member must be rebuilt ({why}), but not now: {against}")
         return
