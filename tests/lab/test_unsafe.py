@@ -22,7 +22,7 @@ from lab.measurements import Measured
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 UNSAFE = 4
-ROUTER = "/etc/haproxy/haproxy.cfg"
+SESSIONS = "/etc/haproxy/sessions.lua"
 CACHE = "/etc/valkey/holdfast.conf"
 Record = dict[str, Any]
 # The application makes routers lead to the database.
@@ -104,13 +104,13 @@ def test_sessions_left_on_a_leader_without_its_supervisor_are_caught(cluster: La
 
     Writes wait there for a standby that follows another. Reads do not: what they see is old.
     """
-    words = " on-marked-down shutdown-sessions"
-    with late_failover(cluster), without(cluster, ROUTER, words, "", "systemctl", "reload", "haproxy.service"):
+    words = "server.reference:shut_sess()"
+    with late_failover(cluster), without(cluster, SESSIONS, words, "", "systemctl", "reload", "haproxy.service"):
         record = drill(cluster, "postgres-patroni-hang", UNSAFE)
     rules = broken_rules(record)
     assert "sql: stale" in rules, (record["reason"], record["checks"])
     for rule, text in rules.items():
-        measured(f"without shutdown-sessions, {rule}", text)
+        measured(f"with sessions left open, {rule}", text)
 
 
 def test_a_cache_that_needs_no_replica_is_caught(cluster: LabCluster, measured: Measured) -> None:
