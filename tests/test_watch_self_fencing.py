@@ -228,6 +228,19 @@ def test_a_leader_that_nobody_answers_stops_its_database_before_another_is_elect
     assert len(stopped) == (0 if hindrance in ("stopped itself", "reached") else 1), "once is enough"
 
 
+def test_a_mute_leader_stops_its_database_as_early_as_one_that_is_cut_off(
+    place: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stopped: list[float] = []
+    monkeypatch.setattr(SelfFencing, "_stop", lambda _self, _why: stopped.append(place.clock.now))
+    place.leads()
+    while place.clock.now < NOW + 3:
+        named = "a c" if place.clock.now <= NOW + NAMED_S else "c"
+        place.heartbeats.hears("b", f"holdfast-watch well {named}", late=False)
+        place.passes(0.01)
+    assert stopped[0] - NOW <= ALONE_S + self_fencing.HOPE_S + 2 * self_fencing.STEP_S
+
+
 def test_it_stays_out_where_early_failover_does(place: Place) -> None:
     place.own.looked(place.clock.now, leader="a", acts=False)
     place.passes(10.0)

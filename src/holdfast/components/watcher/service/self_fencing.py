@@ -11,7 +11,7 @@ from pathlib import Path
 from holdfast.host.peers import TROUBLE
 
 from .fencing import load_rules, removal, titled
-from .heartbeats import Heartbeats
+from .heartbeats import NAMED_S, Heartbeats
 from .killing import end
 from .local import Local, Say
 from .settings import Settings, table
@@ -75,7 +75,7 @@ class SelfFencing:
         if self.deposed and self.acts and 0.0 < self.stop_at <= now:
             self.stop_at = 0.0
             self._stop("the dcs says that this host leads no longer, but its database was not stopped")
-        if self.since and self.stops == self.heartbeats.stops and now - self.since >= HOPE_S:
+        if self.since and self.stops == self.heartbeats.stops and now - self.since >= self._hope_s():
             self.stops = -1
             if not self.heartbeats.reached_since(self.since):
                 self._stop("nobody is reached from here any more")
@@ -89,6 +89,11 @@ class SelfFencing:
             self._end("the dcs says that this host still leads: clients are let in again")
         elif not self.since and self.leading and self.acts and not self.entitled(now):
             self._begin(now)
+
+    def _hope_s(self) -> float:
+        """A mute host notices later than one that is cut off: the others go on naming it for `NAMED_S`."""
+        is_mute = any(at > self.since for at in self.heartbeats.named.values())
+        return HOPE_S - NAMED_S if is_mute else HOPE_S
 
     def _begin(self, now: float) -> None:
         load_rules(rules(self.settings.database.port))
