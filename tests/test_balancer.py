@@ -26,11 +26,17 @@ def balancer(made: Design, host: str = "a") -> str:
 def test_the_balancer_knows_every_server_and_decides_anew_for_each_request() -> None:
     made = design()
     farm = balancer(made).partition("\nbackend web_app\n")[2].partition("\nbackend")[0]
-    servers = re.findall(r"    server (\w) 10\.5\.0\.(\d):(\d+)\n", farm)
+    servers = re.findall(r"    server (\w) 10\.5\.0\.(\d):(\d+) track host_\1/\1 ", farm)
+    assert balancer(made).count(":7902 check ") == 3, "a host is asked once, for all its applications"
     assert servers == [("a", "1", "8000"), ("b", "2", "8000"), ("c", "3", "8000")]
     assert "balance random(2)\n" in farm
     front = file(made, "nginx@a", "/etc/nginx/nginx.conf")
     assert front.count("server unix:/run/haproxy/web-any.sock") == 2, "what was lost is asked a second time"
+
+
+def test_all_hosts_together_cannot_fill_a_database() -> None:
+    shares = re.findall(r"default-server .*maxconn (\d+)", balancer(design()))
+    assert shares == ["63", "63"], "a third of 200, less what the server's own programs need; of leader and replicas"
 
 
 def test_balancers_may_ask_for_health_and_nobody_else() -> None:

@@ -28,8 +28,8 @@ def lines(*texts: str) -> list[LogLine]:
 
 POWER_CUT = lines(
     "0.1 a patroni INFO: no action. I am (a), the leader with the lock",
-    "1.2 b haproxy Server web_app/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
-    "1.3 c haproxy Server web_app/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "1.2 b haproxy Server host_a/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "1.3 c haproxy Server host_a/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
     "2.0 b haproxy backend sql_leader has no server available!",
     "2.1 c patroni INFO: promoted self to leader by acquiring session lock",
     "2.5 b nginx POST shop/api/orders 503 in 1.5 s for 10.0.0.1",
@@ -37,18 +37,18 @@ POWER_CUT = lines(
     "45.0 a systemd-journald Journal started",
 )
 CUT_OFF = lines(
-    "0.0 a haproxy Server web_app/c is DOWN, reason: Layer4 timeout, check duration: 200ms.",
-    "0.1 b haproxy Server web_app/c is DOWN, reason: Layer4 timeout, check duration: 200ms.",
-    "0.1 c haproxy Server web_app/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
-    "0.1 c haproxy Server web_app/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "0.0 a haproxy Server host_c/c is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "0.1 b haproxy Server host_c/c is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "0.1 c haproxy Server host_a/a is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "0.1 c haproxy Server host_b/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
     "0.9 c haproxy backend sql_leader has no server available!",
     "2.0 a patroni INFO: promoted self to leader by acquiring session lock",
     "9.0 c patroni INFO: demoting self because the dcs is out of reach",
 )
 FROZEN = lines(
     "0.0 b app INFO fine",
-    "1.0 a haproxy Server web_app/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
-    "1.1 c haproxy Server web_app/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "1.0 a haproxy Server host_b/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
+    "1.1 c haproxy Server host_b/b is DOWN, reason: Layer4 timeout, check duration: 200ms.",
     "31.0 b app INFO fine",
 )
 

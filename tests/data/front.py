@@ -84,18 +84,18 @@ def balancer(folder: Path) -> Path:
             f"global\n    lua-load {folder}/servers.lua\n    stats socket {folder}/admin\ndefaults web\n",
         ),
         (r"bind \S+:7902", f"bind {everywhere}"),
-        (r"port 7902", f"port {HEALTH}"),
         (r"bind \S+:7906", f"bind 127.0.0.1:{BALANCER}"),
         (r"/run/haproxy", str(folder)),
         (r'uri "[^"]+"', "uri /up"),
         (r"server (first|second|only) \S+", rf"server \1 127.0.0.11:{APP}"),
         *(
-            (rf"server {name} \S+:\d+", f"server {name} 127.0.0.{number}:{APP}")
+            (rf"server {name} \S+:{before}", f"server {name} 127.0.0.{number}:{after}")
             for number, name in enumerate("abc", 11)
+            for before, after in ((7902, HEALTH), (8000, APP))
         ),
     )
     (folder / "haproxy.cfg").write_text(text)
-    marks = changed("/etc/haproxy/servers.lua", (r'"/edge/', f'"{folder}/'))
+    marks = changed("/etc/haproxy/servers.lua", (r'"/edge/', f'"{folder}/'), (r"EDGES, .*", "EDGES = {}"))
     (folder / "servers.lua").write_text(marks)
     return folder / "haproxy.cfg"
 

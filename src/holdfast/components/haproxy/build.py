@@ -32,6 +32,10 @@ CONNECT_MS = 250
 FAR_CONNECT_MS = 1000
 # Longer than a database or a cache takes to have another leader.
 WAIT_MS = 5000
+# Left on each database server for its own programs, backups and administrators.
+RESERVED_SESSIONS = 10
+# Fewer for a host would not hold one usual connection pool.
+LEAST_SESSIONS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +62,7 @@ class Database:
     """A database as the template writes it: ``own`` is what its farms are called by beside those of others.
 
     ``all_write``: every server in the order of the list takes writes. ``far``: those of the other site, which are
-    used only while one of them leads.
+    used only while one of them leads. ``sessions``: how many this host may have with one server at a time.
     """
 
     own: str
@@ -69,6 +73,7 @@ class Database:
     replica: HttpCheck
     all_write: bool
     far: list[Server]
+    sessions: int
 
 
 def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
@@ -151,6 +156,7 @@ def build(context: Context) -> tuple[Part, ...]:
         _tls_file("ca.crt", value("pki/ca.crt")),
         *(_for_metrics(context.host.name) if context.spec.of_kind("metrics") else ()),
         File(SESSIONS_PROGRAM, _sessions(context.spec), unit=UNIT, effect=Effect.RELOAD),
+        *((_servers_program(context),) if context.spec.of_kind("edge") else ()),
         *(_for_visitors() if edge else ()),
         File(CONFIG, _configuration(context), mode=0o600, unit=UNIT, effect=Effect.RELOAD, sensitive=True),
         systemd_drop_in(
@@ -165,13 +171,19 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
+def _servers_program(context: Context) -> File:
+    spec = context.spec
+    edges = [spec.host(name).address for name in spec.hosts_of("edge")]
+    edge = web.is_edge(spec, context.host)
+    text = render(__package__, "servers.lua.j2", marks=web.MARKS, edge=edge, edges=edges, health_port=web.HEALTH_PORT)
+    return File(SERVERS_PROGRAM, text, unit=UNIT, effect=Effect.RELOAD)
+
+
 def _for_visitors() -> tuple[Part, ...]:
     """Return the programs that take application servers out of use."""
-    servers = render(__package__, "servers.lua.j2", marks=web.MARKS)
     return (
         # For waiting until connections have ended.
         Package("iproute2"),
-        File(SERVERS_PROGRAM, servers, unit=UNIT, effect=Effect.RELOAD),
         File(web.LEAVE, render(__package__, "leave.sh.j2", sockets=web.SOCKETS), mode=0o755),
         File(web.DRAIN, render(__package__, "drain.sh.j2", drained=web.DRAINED, changing=web.CHANGING), mode=0o755),
     )
@@ -228,7 +240,7 @@ def _web(context: Context) -> str:
         sockets=web.SOCKETS,
         edge=web.is_edge(context.spec, context.host),
         applications=applications,
-        hosts=sorted({server.host for each in applications for server in each.servers}),
+        hosts=dict(sorted((server.host, server.address) for each in applications for server in each.servers)),
     )
 
 
@@ -249,7 +261,16 @@ def routed_databases(context: Context) -> Iterator[Database]:
                 bindings.sort(key=lambda each: each.host != context.host)
             servers = _servers(each for each in bindings if each.host.site == context.host.site)
             far = _servers(each for each in bindings if each.host.site != context.host.site)
-            yield Database(own, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far)
+            checks, sessions = (
+                (terms.leader, terms.replica),
+                share(terms.max_sessions, len(context.spec.hosts_of("app"))),
+            )
+            yield Database(own, *ports_of(layer), servers, *checks, terms.all_write, far, sessions)
+
+
+def share(max_sessions: int, hosts: int) -> int:
+    """Return how many sessions each of so many hosts may have, so that together they do not fill a server."""
+    return max(LEAST_SESSIONS, (max_sessions - RESERVED_SESSIONS) // hosts)
 
 
 def _servers(bindings: Iterable[Binding[Terms]]) -> list[Server]:

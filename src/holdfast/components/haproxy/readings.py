@@ -40,8 +40,13 @@ def _farms(text: str) -> dict[str, dict[str, bool]]:
             and row["svname"] not in ("FRONTEND", "BACKEND")
             and row["bck"] == "0"
         ):
-            found.setdefault(row["pxname"], {})[row["svname"]] = row["status"].startswith("UP")
+            found.setdefault(row["pxname"], {})[row["svname"]] = _is_up(row["status"])
     return found
+
+
+def _is_up(status: str) -> bool:
+    # A server that is up while its check is paused shows the second.
+    return status.startswith(("UP", "no check"))
 
 
 def _out_of_use(text: str) -> str:
@@ -50,7 +55,7 @@ def _out_of_use(text: str) -> str:
     return ", ".join(
         f"{row['pxname'].removeprefix('web_')} on {row['svname']}"
         for row in rows
-        if row["pxname"].startswith("web_") and row["svname"] != "BACKEND" and not row["status"].startswith("UP")
+        if row["pxname"].startswith("web_") and row["svname"] != "BACKEND" and not _is_up(row["status"])
     )
 
 

@@ -5,7 +5,7 @@ from holdfast.model.diagnosis import Rank, Symptom
 SYMPTOMS = (
     Symptom(
         Rank.MACHINE,
-        r"^Server web_\S+/(?:\S+\.)?(?P<host>[^\s.]+) is DOWN, reason: Layer[47] timeout",
+        r"^Server host_\S+/(?P<host>\S+) is DOWN, reason: Layer[47] timeout",
         "",
         "check its power and network; if it is dead for good: holdfast replace {host}",
         is_host=True,

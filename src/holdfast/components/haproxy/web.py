@@ -111,7 +111,7 @@ def drain(context: Context, server: Member) -> Drain | None:
         return None
     name, binding = known
     where = f"{binding.host.address}:{binding.offer.port}"
-    return Drain((DRAIN, "out", name, where), (DRAIN, "back", name), settle_s=0.5)
+    return Drain((DRAIN, "out", name, where), (DRAIN, "back", name), settle_s=0)
 
 
 def drain_host(context: Context) -> Drain | None:

@@ -131,6 +131,11 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
     return {**_PARAMETERS, **certificate, **following, **kept, **given}
 
 
+def max_connections(options: PostgresOptions) -> int:
+    """Return how many sessions a server takes at a time."""
+    return int(_parameters(options, 0, "", None)["max_connections"])
+
+
 def by_effect(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Divide the dynamic configuration: the parameters that only a restart brings into force, and all the rest."""
     parameters = shared["postgresql"]["parameters"]

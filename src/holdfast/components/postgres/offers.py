@@ -14,14 +14,14 @@ from holdfast.model.templates import program
 from holdfast.model.terms import Terms
 
 
-def offers(names: Names, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
+def offers(names: Names, max_sessions: int, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
     """Return all that a member offers. ``several``: the file has more than one database; ``sites``: two sites."""
-    terms = (_sql(names), _wal(names), _failover(names, several=several))
+    terms = (_sql(names, max_sessions), _wal(names), _failover(names, several=several))
     metrics = MetricsTerms(at_two_sites(ALERTS) if sites else ALERTS, to_all=True)
     return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
 
 
-def _sql(names: Names) -> SqlTerms:
+def _sql(names: Names, max_sessions: int) -> SqlTerms:
     return SqlTerms(
         environment=environment,
         # Said when the database itself has just answered; Patroni's word outlives a dying database by half a second.
@@ -33,6 +33,7 @@ def _sql(names: Names) -> SqlTerms:
         secrets=names.secrets,
         dialect=DIALECT,
         dumps=DUMPS,
+        max_sessions=max_sessions,
         stand_in=stand_in,
         migrations=Migrations(program(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )

@@ -28,3 +28,56 @@ core.event_sub({ "SERVER_DOWN" }, function(_, server)
     end
   end
 end)
+
+-- No session goes to a new leader before the old one has failed a check. So while the leader passes every check, the
+-- others are asked only once in a round; from its first failure on they are asked at full rate.
+local ROUND_MS, GLANCE_MS = 2000, 260
+local led = {}
+
+core.register_init(function()
+  for name, backend in pairs(core.backends) do
+    if name:find("^sql_leader") or name:find("^cache_primary") then
+      led[name] = backend.servers
+    end
+  end
+end)
+
+local function resume(servers)
+  for _, server in pairs(servers) do
+    server:check_enable()
+  end
+end
+
+local function pause_followers(servers)
+  local leaders, followers = 0, {}
+  for _, server in pairs(servers) do
+    local status = server:get_stats().status
+    if status == "UP" then
+      leaders = leaders + 1
+    elseif status == "DOWN" then
+      followers[#followers + 1] = server
+    else
+      return
+    end
+  end
+  for _, server in ipairs(leaders == 1 and followers or {}) do
+    server:check_disable()
+  end
+end
+
+core.event_sub({ "SERVER_CHECK", "SERVER_STATE" }, function(_, server)
+  resume(led[server.proxy_name] or {})
+end)
+
+core.register_task(function()
+  while true do
+    for _, servers in pairs(led) do
+      resume(servers)
+    end
+    core.msleep(GLANCE_MS)
+    for _, servers in pairs(led) do
+      pause_followers(servers)
+    end
+    core.msleep(ROUND_MS - GLANCE_MS)
+  end
+end)

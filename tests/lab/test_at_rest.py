@@ -1,0 +1,71 @@
+"""Routers without visitors ask little, and still learn at once what matters; too many sessions wait their turn."""
+
+import csv
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from lab.cluster import LabCluster
+from lab.measurements import Measured
+
+pytestmark = pytest.mark.lab
+
+ADMIN = ("socat", "-", "UNIX-CONNECT:/run/haproxy/admin.sock")
+# Three edge hosts with visitors ask 30 times a second; at rest it is a tenth of that.
+WATCHED_S, MOST_PER_S = 4.0, 10
+# A quarter of the time between two checks at rest.
+TOLD_WITHIN_S = 0.5
+# Three hosts with so many want more than the 200 that PostgreSQL takes.
+SESSIONS = 80
+MANY = f"""
+import os, psycopg
+from concurrent.futures import ThreadPoolExecutor
+
+def one(_):
+    with psycopg.connect(os.environ["DATABASE_URL"]) as session:
+        return session.execute("SELECT 1, pg_sleep(3)").fetchone()[0]
+
+print(sum(ThreadPoolExecutor({SESSIONS}).map(one, range({SESSIONS}))))
+"""
+
+
+def statistic(cluster: LabCluster, host: str, proxy: str, server: str, column: str) -> str:
+    rows = csv.DictReader(cluster.inside(host, *ADMIN, stdin="show stat\n").removeprefix("# ").splitlines())
+    return next(row[column] for row in rows if (row["pxname"], row["svname"]) == (proxy, server))
+
+
+def test_hosts_are_seldom_checked_at_rest(cluster: LabCluster, measured: Measured) -> None:
+    time.sleep(2)
+    before = int(statistic(cluster, "c", "health", "FRONTEND", "req_tot"))
+    time.sleep(WATCHED_S)
+    per_s = (int(statistic(cluster, "c", "health", "FRONTEND", "req_tot")) - before) / WATCHED_S
+    measured("checks of a host, a second", per_s)
+    assert per_s > 0
+    with measured.in_time():
+        assert per_s < MOST_PER_S
+
+
+def test_an_edge_at_rest_is_told_that_an_application_is_out(cluster: LabCluster, measured: Measured) -> None:
+    def set_to(state: str) -> None:
+        words = "; ".join(f"set server here_app/{each} state {state}" for each in ("first", "second"))
+        cluster.inside("c", *ADMIN, stdin=f"{words}\n")
+
+    seen = []
+    for _ in range(3):
+        time.sleep(2.3)
+        try:
+            set_to("maint")
+            time.sleep(TOLD_WITHIN_S)
+            seen.append(statistic(cluster, "a", "web_app", "c", "status"))
+        finally:
+            set_to("ready")
+    with measured.in_time():
+        assert seen == ["MAINT"] * 3
+
+
+def test_more_sessions_than_the_database_takes_wait_and_none_is_refused(cluster: LabCluster) -> None:
+    script = 'set -a; . /etc/holdfast/app.env; exec python3 -c "$0"'
+    with ThreadPoolExecutor() as threads:
+        served = list(threads.map(lambda host: cluster.inside(host, "sh", "-c", script, MANY), cluster.hosts))
+    assert served == [f"{SESSIONS}\n"] * 3
