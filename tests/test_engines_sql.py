@@ -3,6 +3,7 @@
 What holds for every database engine is in `test_database_promises.py`.
 """
 
+import base64
 import json
 import re
 import subprocess
@@ -186,8 +187,11 @@ def test_a_verifier_is_the_one_of_the_standard() -> None:
         "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:"
         "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
     )
-    assert roles["matches"]("pencil", known)
-    assert not roles["matches"]("Pencil", known)
+    salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
+    assert roles["verifier"]("pencil", salt, 4096) == known
+    assert not roles["matches"]("pencil", known), "one that makes each login slow is replaced"
+    assert roles["matches"]("pencil", roles["verifier"]("pencil", salt))
+    assert not roles["matches"]("Pencil", roles["verifier"]("pencil", salt))
     assert not roles["matches"]("pencil", "")
 
 

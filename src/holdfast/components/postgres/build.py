@@ -5,7 +5,7 @@ from base64 import b64encode
 from typing import Any
 
 from holdfast.components.postgres.certificates import certificates
-from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic
+from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic, max_connections
 from holdfast.components.postgres.names import (
     ACCOUNT,
     CONFIGURATION,
@@ -54,9 +54,9 @@ SCRIPTS = ("check", "login", "rewind", "promoted")
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """A member offers ``sql``, needs the ``dcs``, and talks to its peers over replication and Patroni's API."""
-    names = names_of(spec, layer)
+    names, sessions = names_of(spec, layer), max_connections(PostgresOptions.of(layer))
     return Declaration(
-        offers=offers(names, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
+        offers=offers(names, sessions, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
         # First: a server does not start with an archive_command that is not there.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
         peers=(
@@ -176,7 +176,9 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
         turn=context.peers.index(context.host),
         limit="given" if SLOT_LIMIT in PostgresOptions.of(context.layer).parameters else "measured",
     )
+    is_due = render(__package__, "is_due.sh.j2", names=names, url=api_url(context))
     return (
+        File(names.script("is-due"), is_due, mode=0o755),
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
         *running_unit(timer, schedule),
     )

@@ -22,7 +22,9 @@ from holdfast.host.waiting import retried
 from .facts import Facts, read_facts
 from .sessions import member_sql
 
-ITERATIONS = 4096
+# Rounds slow down the guessing of passwords that people chose. Ours are 32 random characters, and the usual 4096
+# rounds took a third of each login.
+ITERATIONS = 16
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
 CATALOGUE = """SELECT json_build_object(
     'replica', pg_is_in_recovery(),
@@ -74,10 +76,10 @@ def verifier(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
 
 
 def matches(password: str, known: str) -> bool:
-    """Tell whether a verifier is that of a password."""
+    """Tell whether a verifier is that of a password, with `ITERATIONS` rounds."""
     try:
-        iterations, salt = known.split("$")[1].split(":")
-        return hmac.compare_digest(verifier(password, base64.b64decode(salt), int(iterations)), known)
+        _, salt = known.split("$")[1].split(":")
+        return hmac.compare_digest(verifier(password, base64.b64decode(salt)), known)
     except (IndexError, ValueError):
         return False
 
