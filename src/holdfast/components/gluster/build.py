@@ -36,7 +36,7 @@ MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
     *("handles", "comparison", "scrubbing", "glusterd", "status", "__main__"),
 )
-PROGRAM = f"{LIBRARY}/gluster-tool"
+PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 # On the server's own disk.
 BRICKS = "/var/lib/files"
 VOLUMES = "/var/lib/glusterd/vols"
@@ -60,6 +60,11 @@ OPTIONS = {
     "network.ping-timeout": "3",
     # Who closes a file knows that it is on the disks of all servers. Programs for uploads ask for no more.
     "performance.flush-behind": "off",
+    # Servers tell clients of a change, so a file that was read before is opened without asking any server.
+    "features.cache-invalidation": "on",
+    "features.cache-invalidation-timeout": "600",
+    "performance.cache-invalidation": "on",
+    "performance.md-cache-timeout": "60",
     # What a dead host had locked is free after 6 s; by default others wait for it for 40 s.
     "server.keepalive-time": "3",
     "server.keepalive-interval": "1",
@@ -143,7 +148,9 @@ def _server() -> Iterator[Part]:
     yield File(f"{UNITS}/{SCRUB}", scrub)
     yield Unit(SERVER)
     timer = f"{UPKEEP}.timer"
-    yield File(f"{UNITS}/{UPKEEP}.service", render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER))
+    yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP), mode=0o755)
+    upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)
+    yield File(f"{UNITS}/{UPKEEP}.service", upkeep)
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
 
 
