@@ -4,6 +4,7 @@ import base64
 import io
 import json
 import shutil
+import tarfile
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 from holdfast.design.load import source_digest, source_files
 from holdfast.runner import releases
 from holdfast.runner.onhost import build, pieces, unpack
+from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.onhost.pieces import BUNDLES, LARGE_BYTES, PIECES
 from holdfast.runner.releases import Releases, packed, pieces_of, split
 
@@ -77,11 +79,40 @@ def test_only_what_changed_travels(site: Path, monkeypatch: pytest.MonkeyPatch) 
     assert contents(second) == contents(site)
     assert changed == 1
     assert (second / "media/film").samefile(first / "media/film")
+    assert any(path.samefile(first / path.relative_to(second)) for path in second.rglob("*.php"))
+    assert (first / "d3/3.php").read_bytes() != b"new"
     # What no release of the line has any more is gone here, too.
     store = Releases(site.parent / "store")
     store.pin({"app": source_digest(site)})
     kept = pieces_of(store.packed(source_digest(site)))
     assert store.there() == {source_digest(site), *kept}
+
+
+def test_a_new_release_inherits_no_damage(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, _ = released(site, monkeypatch)
+    for path in first.rglob("*.php"):
+        path.write_text("damaged")
+    (site / "d3/3.php").write_text("new")
+    assert contents(released(site, monkeypatch)[0]) == contents(site)
+
+
+def test_a_link_in_the_former_release_does_not_become_part_of_the_next(tmp_path: Path) -> None:
+    (former := tmp_path / "former").mkdir()
+    (outside := tmp_path / "outside").write_text("theirs")
+    (former / "page").symlink_to(outside)
+    (own := tmp_path / "own").write_text("ours")
+    with tarfile.open(fileobj=io.BytesIO(packed([("page", own, 0o644)]))) as bundle:
+        extract_here(bundle, tmp_path / "next", unpacked={bundle: former})
+    assert (tmp_path / "next/page").read_text() == "ours"
+
+
+def test_each_application_keeps_its_own_number_of_releases(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    data = packed([])
+    for path in ("one/releases/1", "two/releases/1", "two/releases/2"):
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
+        unpack.answer({"path": str(tmp_path / path), "beside": "", "size_bytes": len(data), "keep": 1})
+    kept = sorted(str(path.relative_to(tmp_path)) for path in tmp_path.glob("*/releases/[0-9]"))
+    assert kept == ["one/releases/1", "two/releases/2"]
 
 
 def test_a_small_source_travels_whole(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,7 @@
 """The verbs of releases. Which release is the live one changes when it is put live, not when it is shown."""
 
 import asyncio
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -27,10 +28,13 @@ from holdfast.model.spec import Source, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
+from holdfast.runner.operation import Operation
 from holdfast.runner.plan import Plan
 from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.changes import plan_lines
 
+# Less than a person takes to confirm, or a server to build. A colleague's change is refused all the same.
+JUST_PLANNED_S = 0.5
 Line = tuple[str, ...]
 NameArgument = Annotated[str, typer.Argument(help="The application, when the file has several.", show_default=False)]
 
@@ -95,7 +99,7 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
     """Show, ask, and put the last release of a line live; the former one comes back when it does not get healthy."""
     releases = Releases.beside(cluster.file)
     before = releases.line(layer)
-    plan = asyncio.run(cluster.plan())
+    plan, planned_s = asyncio.run(cluster.plan()), time.monotonic()
     require_all_hosts(plan, "nothing was released")
     _refuse_more_than_release(cluster, layer, plan)
 
@@ -113,10 +117,11 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
     whose = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {line[-1][:12]} of {whose} live?", yes)
     build_missing(cluster)
+    operation = Operation("release", (plan,), just_planned=time.monotonic() - planned_s < JUST_PLANNED_S)
     back = f"holdfast release rollback{release_word(spec, layer)}"
     with under_way(f"run holdfast release to continue, or {back} to go back; a running before_release will finish"):
         try:
-            asyncio.run(cluster.apply(plan, "release", choose))
+            asyncio.run(cluster.carry_out(operation, choose))
         except RunError as error:
             if releases.line(layer) == before:
                 # It was not even chosen: nothing was changed.

@@ -39,7 +39,7 @@ from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look,
 from holdfast.runner.gate import roles_of
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
-from holdfast.runner.plan import Change, HostState, Plan, make_plan, with_roles
+from holdfast.runner.plan import HostState, Plan, make_plan, what_changed, with_roles
 from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
 from holdfast.runner.runs import Run, recorded
@@ -233,7 +233,8 @@ class Cluster:
                     match step:
                         case Plan():
                             run.write("plan.json", step.as_json())
-                            await self._converge(ctx, step, operation.command, begin)
+                            plan = step if operation.just_planned else await self._confirmed(ctx, step)
+                            await self._converge(ctx, plan, operation.command, begin)
                         case Restart():
                             await converge.restart(ctx, step.component)
                         case MatchRelease():
@@ -255,19 +256,22 @@ class Cluster:
                 await removal.remove_cluster(ctx)
         forget_layout(self.vault.path.parent)
 
-    async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
+    async def _confirmed(self, ctx: RunContext, plan: Plan) -> Plan:
         fresh = await self._plan_on(ctx.fleet)
         if silent := [f"{host}: {why}" for host, why in fresh.unreachable.items()]:
             # Their changes are missing from it, which does not mean that they are no longer needed.
             raise UnreachableError("\n".join([*silent, "the plan could not be checked, so it was not begun"]))
         if fresh.fingerprint != plan.fingerprint:
             raise StaleError(what_changed(plan, fresh))
+        return fresh
+
+    async def _converge(self, ctx: RunContext, plan: Plan, command: str, begin: Callable[[], None]) -> None:
         # Packing a large release takes longer than servers keep the lock of somebody who is silent.
         await asyncio.to_thread(begin)
         # Before the servers get new secrets: should this computer be lost meanwhile, nobody else would have them.
         await self._keep_state(ctx, command)
         keep = partial(self._keep_state, command=command)
-        await self._transition().carry_out(ctx, fresh, command, self._values, keep)
+        await self._transition().carry_out(ctx, plan, command, self._values, keep)
         if not self.vault.is_apart:
             await self._part(ctx, command)
 
@@ -379,18 +383,3 @@ def refuse_takeovers(plan: Plan, agreed: bool) -> None:
         raise RunError(
             f"{words}\nnothing was changed; if it may be stopped and its data is safe, run apply --take-over"
         )
-
-
-def what_changed(planned: Plan, fresh: Plan) -> str:
-    """Say in words how two plans differ."""
-    old, new = set(planned.changes), set(fresh.changes)
-    lines = [f"no longer needed: {_words(change)}" for change in planned.changes if change not in new]
-    lines += [f"new: {_words(change)}" for change in fresh.changes if change not in old]
-    lines += [f"new: {move}" for move in fresh.moves if move not in planned.moves]
-    if planned.digest != fresh.digest:
-        lines.insert(0, f"the design is now {fresh.digest[:12]}, the plan was made for {planned.digest[:12]}")
-    return "the plan is stale:\n" + "\n".join(f"  {line}" for line in lines)
-
-
-def _words(change: Change) -> str:
-    return f"{change.action} {change.member.name} {change.what}"

@@ -1,7 +1,7 @@
 """Converging: bringing the servers to the design, stage by stage, behind health gates."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import dropwhile
 from types import MappingProxyType
@@ -333,10 +333,14 @@ async def act_on_hosts(
         if any(each["parts"] or each["restart"] for each in data):
             await act(ctx, host, ctx.fleet.wires[host], {"members": data})
 
-    # Nobody is cut off in the middle because another failed.
-    ends = await asyncio.gather(*(one(host, members) for host, members in requests.items()), return_exceptions=True)
+    await _side_by_side({host: one(host, members) for host, members in requests.items()})
+
+
+async def _side_by_side(work: Mapping[str, Awaitable[None]]) -> None:
+    """Do something on each host. Raises RunError when all have ended: nobody is cut off because another failed."""
+    ends = await asyncio.gather(*work.values(), return_exceptions=True)
     reasons: dict[str, list[str]] = {}
-    for host, end in zip(requests, ends, strict=True):
+    for host, end in zip(work, ends, strict=True):
         if isinstance(end, RunError):
             reasons.setdefault(str(end).removeprefix(f"{host}: "), []).append(host)
         elif end is not None:
@@ -369,12 +373,13 @@ async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -
 
 async def _finish(ctx: RunContext, plan: Plan) -> None:
     """Remove what the design gave up, and write the design's digest into every ledger."""
-    for host, wire in ctx.fleet.wires.items():
-        removed = (each for each in plan.changes if each.action == "-" and each.member.host == host)
-        gone = [each.key.partition(":") for each in removed]
-        request = {
+
+    def request(host: str) -> dict[str, Any]:
+        gone = [each.key.partition(":") for each in plan.changes if each.action == "-" and each.member.host == host]
+        return {
             "remove": [name for kind, _, name in gone if kind == "file"],
             "stop": [name for kind, _, name in gone if kind == "unit"],
             "design": ctx.design.digest,
         }
-        await act(ctx, host, wire, request)
+
+    await _side_by_side({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})

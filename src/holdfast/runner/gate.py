@@ -17,7 +17,8 @@ from holdfast.runner.fleet import Fleet, observe, probes_of
 # How long a changed member may take to become healthy, unless `--timeout` says otherwise: in general, where only
 # running services are restarted or a leader moves, and in a switch to the other site.
 TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
-PAUSE_S = 0.5
+# Most members are back within a second or two, so at first a gate asks more often.
+PAUSE_S, FIRST_PAUSE_S, FIRST_S = 0.5, 0.1, 2.0
 
 
 def unhealthy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
@@ -80,7 +81,7 @@ async def wait_for(
         words = _words(pending)
         ctx.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {ctx.gate_timeout_s:.0f} s", {}, words == shown))
         shown = words
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(FIRST_PAUSE_S if elapsed_s < FIRST_S and not lasting(pending) else PAUSE_S)
 
 
 async def let_finish(ctx: RunContext, member: Member) -> None:

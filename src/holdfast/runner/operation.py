@@ -64,10 +64,12 @@ class Operation:
     """Steps in their order: tasks that components return, restarts, and plans, which bring the servers to the design.
 
     ``command``: the words after ``holdfast`` that ask for it. By them a second run finds what the first one left.
+    ``just_planned``: nobody and nothing was waited for since its plan was made, so that is not made a second time.
     """
 
     command: str
     steps: tuple[Task | Plan | Restart | MatchRelease | Patch, ...]
+    just_planned: bool = False
 
 
 def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:

@@ -299,3 +299,18 @@ def _with_role(change: Change, design: Design, readings: Mapping[Member, Reading
     if component and role in component.leading.roles and change.effect is Effect.RESTART:
         return replace(change, effect=Effect.FAILOVER, what=f"{change.what}; {change.member.name} is {role}")
     return change
+
+
+def what_changed(planned: Plan, fresh: Plan) -> str:
+    """Say in words how two plans differ."""
+    old, new = set(planned.changes), set(fresh.changes)
+    lines = [f"no longer needed: {_words(change)}" for change in planned.changes if change not in new]
+    lines += [f"new: {_words(change)}" for change in fresh.changes if change not in old]
+    lines += [f"new: {move}" for move in fresh.moves if move not in planned.moves]
+    if planned.digest != fresh.digest:
+        lines.insert(0, f"the design is now {fresh.digest[:12]}, the plan was made for {planned.digest[:12]}")
+    return "the plan is stale:\n" + "\n".join(f"  {line}" for line in lines)
+
+
+def _words(change: Change) -> str:
+    return f"{change.action} {change.member.name} {change.what}"

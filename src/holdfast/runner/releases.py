@@ -24,7 +24,7 @@ from holdfast.runner.vault import FOLDER, private_folder
 
 File = tuple[str, Path, int]
 Tree = Iterable[File]
-# How many releases can come back: of each layer beside the cluster file, and of all together on each server.
+# How many releases can come back: of each application, beside the cluster file and on each server.
 RELEASES_KEPT = 5
 _BLOCK_BYTES = 2**20
 # A source from this size on travels in parts, and later only those that changed do.

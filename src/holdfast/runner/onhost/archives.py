@@ -6,9 +6,10 @@ import stat
 import sys
 import tarfile
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+from types import MappingProxyType
 from typing import IO
 
 from holdfast.host.errors import Failed
@@ -16,6 +17,9 @@ from holdfast.host.files import opened
 
 # Whose everything is that strangers made: what they link to is not root's word.
 NOBODY = 65534
+# Archives, each with a directory in which its files lie already, and can be given a second name.
+Unpacked = Mapping[tarfile.TarFile, Path]
+NOWHERE: Unpacked = MappingProxyType({})
 
 
 @contextmanager
@@ -29,13 +33,15 @@ def received(folder: Path, size_bytes: int) -> Iterator[IO[bytes]]:
         yield file
 
 
-def extract(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile) -> None:
+def extract(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NOWHERE) -> None:
     """Unpack archives into an empty directory as `extract_here` does. Raises Failed."""
     with opened(folder) as found:
-        extract_here(archive, Path(f"/proc/self/fd/{found}"), *more)
+        extract_here(archive, Path(f"/proc/self/fd/{found}"), *more, unpacked=unpacked)
 
 
-def extract_here(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile) -> None:
+def extract_here(
+    archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile, unpacked: Unpacked = NOWHERE
+) -> None:
     """Unpack files, directories and links into a new or empty directory that nobody else can change, on any system.
 
     Raises Failed for anything else, and for too much.
@@ -57,10 +63,8 @@ def extract_here(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile)
     for source, member in sources:
         place = folder / member.name
         (place if member.isdir() else place.parent).mkdir(parents=True, exist_ok=True)
-        if member.isfile() and (data := source.extractfile(member)):
-            with place.open("wb") as file:
-                shutil.copyfileobj(data, file)
-            place.chmod(0o755 if member.mode & 0o100 else 0o644)
+        if member.isfile():
+            _put_file(source, member, place, unpacked.get(source))
     # Last, when all directories are there, so that nothing is ever written through them.
     links = [folder / each.name for each in members if each.issym()]
     for place, target in zip(links, (each.linkname for each in members if each.issym()), strict=True):
@@ -72,6 +76,18 @@ def extract_here(archive: tarfile.TarFile, folder: Path, *more: tarfile.TarFile)
         # By way of others, each of which looks harmless.
         if not place.readlink().is_absolute() and not any(map(place.resolve().is_relative_to, inside)):
             raise Failed(f"{place.relative_to(folder)} does not belong into an archive of ours: it leads outside")
+
+
+def _put_file(archive: tarfile.TarFile, member: tarfile.TarInfo, place: Path, unpacked: Path | None) -> None:
+    # An archive may have a name twice: nothing is written into a file that another release has, too.
+    place.unlink(missing_ok=True)
+    # What lies there is a stranger's, too: it may be a link, or behind one.
+    if unpacked and (same := unpacked / member.name).resolve() == same and same.is_file():
+        os.link(same, place)
+    elif data := archive.extractfile(member):
+        with place.open("wb") as file:
+            shutil.copyfileobj(data, file)
+        place.chmod(0o755 if member.mode & 0o100 else 0o644)
 
 
 def _complaint(member: tarfile.TarInfo) -> str:

@@ -46,15 +46,24 @@ def damaged(folder: Path) -> list[str] | None:
     if manifest is None:
         return None
     # Before anything is read: what changes meanwhile is read again the next time.
-    signature = _signature([str(_place(folder, "json")), *(f"{folder}/{name}" for name in manifest)])
+    signature = _signature(folder, manifest)
     checked = _read(_place(folder, "checked")) or {}
     if checked.get("signature") == signature:
         return list(checked["damaged"])
     names = [name for name, wanted in manifest.items() if _described(folder / name) != wanted]
+    _note(folder, signature, names)
+    return names
+
+
+def note_sound(folder: Path) -> None:
+    """Spare the next look reading a directory whose manifest was made of it just now."""
+    _note(folder, _signature(folder, _read(_place(folder, "json")) or {}), [])
+
+
+def _note(folder: Path, signature: str, names: list[str]) -> None:
     # A full disk only makes the next look slower.
     with suppress(OSError):
         files.replace(_place(folder, "checked"), json.dumps({"signature": signature, "damaged": names}), 0o600)
-    return names
 
 
 def is_live(folder: Path) -> bool:
@@ -113,10 +122,10 @@ def _described(path: Path) -> str:
         return ""
 
 
-def _signature(paths: Iterable[str]) -> str:
-    """Return what changes with any of these files, and with a boot. Nobody can set a ctime back."""
+def _signature(folder: Path, names: Iterable[str]) -> str:
+    """Return what changes with these files or their manifest, and with a boot. Nobody can set a ctime back."""
     whole = hashlib.sha256(BOOT_ID.read_bytes())
-    for path in paths:
+    for path in (_place(folder, "json"), *(f"{folder}/{name}" for name in names)):
         with suppress(OSError):
             found = os.lstat(path)
             whole.update(f"{found.st_ino} {found.st_size} {found.st_ctime_ns}".encode())

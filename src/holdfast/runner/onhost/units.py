@@ -123,16 +123,16 @@ def foreign(units: Mapping[str, str], ports: Mapping[str, str], ledger: Ledger) 
         for name, facts in unit_facts(sorted(wanted), "Id,MainPID").items()
         if facts.get("MainPID", "0") != "0"
     }
-    for port, pid in listeners():
-        if port not in ports:
-            continue
+    taken = [(port, pid) for port, pid in listeners() if port in ports]
+    sockets = socket_units() if any(pid == "1" for _, pid in taken) else {}
+    for port, pid in taken:
         try:
             unit = unit_of(pid) or f"process {pid}"
         except OSError:
             # It has ended since: nobody has the port.
             continue
         # systemd itself listens for those that it starts when somebody comes.
-        unit = socket_units().get(port, unit) if pid == "1" else unit
+        unit = sockets.get(port, unit) if pid == "1" else unit
         if unit not in ours:
             found.setdefault(unit, {"member": ports[port], "pid": pid, "ports": []})["ports"].append(port)
     return [described(name, each) for name, each in sorted(found.items())]

@@ -44,7 +44,8 @@ _NAMES_MAX_BYTES, _BLOCK_BYTES = 16 * 2**20, 2**20
 def answer(request: Data) -> Data:
     """Unpack an archive of ``size_bytes`` into the directory ``path``, or one with a single ``piece`` beside it.
 
-    ``keep``: how many archives stay. Or say which of the ``pieces`` are ``missing``, or damaged. Raises Failed.
+    ``keep``: how many archives of this application stay. Or say which of the ``pieces`` are ``missing``, or damaged.
+    Raises Failed.
     """
     path = Path(request["path"])
     pieces = path.parent / PIECES
@@ -96,7 +97,7 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
     with scratch(path.parent) as fresh:
         with tarfile.open(fileobj=file) as archive:
             names = pieces_in(archive)
-            extract_with_bundles(archive, fresh, names, pieces)
+            extract_with_bundles(archive, fresh, names, pieces, predecessor(ledger, path))
         for name, piece in names.items():
             hard_link(fresh / name, pieces / piece)
         for each in manifests.lacking_links(fresh, part["beside"]):
@@ -105,10 +106,13 @@ def unpack(ledger: Ledger, part: Data, file: IO[bytes]) -> None:
         # Nobody knew whether it is damaged, so nobody has taken its host out of use. The next look will know.
         spared = manifests.state_of(path, "").get("unchecked") and manifests.is_live(path)
         manifests.keep(path, manifests.manifest_of(fresh))
-        if not spared and manifests.state_of(path, ""):
+        if is_new := not spared and bool(manifests.state_of(path, "")):
             put_in_place(ledger, part, fresh)
     ledger["archives"] = [*(each for each in ledger["archives"] if each != part["path"]), part["path"]]
-    prune_archives(ledger, part["keep"])
+    prune_archives(ledger, path.parent.parent, part["keep"])
+    if is_new:
+        # Last: a file that gets or loses a name elsewhere looks changed.
+        manifests.note_sound(path)
 
 
 def put_in_place(ledger: Ledger, part: Data, fresh: Path) -> None:
@@ -125,11 +129,28 @@ def put_in_place(ledger: Ledger, part: Data, fresh: Path) -> None:
         move(fresh, path)
 
 
-def extract_with_bundles(archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces: Path) -> None:
-    """Unpack an archive, and the bundles among ``names``, which lie in the directory ``pieces``. Raises Failed."""
+def predecessor(ledger: Ledger, path: Path) -> Path | None:
+    """Return the newest other release beside one, if it came in pieces and is as it came."""
+    others = [each for each in map(Path, ledger["archives"]) if each.parent == path.parent and each != path]
+    return next((each for each in others[-1:] if is_file(each / PIECES) and manifests.damaged(each) == []), None)
+
+
+def extract_with_bundles(
+    archive: tarfile.TarFile, folder: Path, names: Mapping[str, str], pieces: Path, former: Path | None = None
+) -> None:
+    """Unpack an archive, and the bundles among ``names``, which lie in the directory ``pieces``. Raises Failed.
+
+    The files of a bundle that the release ``former`` has too are not written again: they get a second name.
+    """
+    known = set(json.loads((former / PIECES).read_bytes()).values()) if former else set()
     with ExitStack() as stack:
-        files = (reading(pieces / piece) for name, piece in names.items() if name.startswith(BUNDLES))
-        extract(archive, folder, *(stack.enter_context(tarfile.open(fileobj=stack.enter_context(f))) for f in files))
+        bundles = {
+            stack.enter_context(tarfile.open(fileobj=stack.enter_context(reading(pieces / piece)))): piece
+            for name, piece in names.items()
+            if name.startswith(BUNDLES)
+        }
+        unpacked = {bundle: former.resolve() for bundle, piece in bundles.items() if former and piece in known}
+        extract(archive, folder, *bundles, unpacked=unpacked)
 
 
 def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
@@ -143,12 +164,13 @@ def pieces_in(archive: tarfile.TarFile) -> dict[str, str]:
     return names
 
 
-def prune_archives(ledger: Ledger, keep: int) -> None:
-    """Remove all but the newest ``keep`` archives; never one that is linked to, or that a newer one needs."""
+def prune_archives(ledger: Ledger, home: Path, keep: int) -> None:
+    """Remove all but the newest ``keep`` archives in ``home``; none that is linked to, or that a newer one needs."""
+    own = [path for path in ledger["archives"] if Path(path).is_relative_to(home)]
     linked = {entry["sha256"] for entry in ledger["files"].values()}
-    inner = [link for path in ledger["archives"] for link in Path(path).glob("*") if link.is_symlink()]
+    inner = [link for path in own for link in Path(path).glob("*") if link.is_symlink()]
     linked |= {link_mark(str(link.readlink().parent)) for link in inner}
-    for path in ledger["archives"][:-keep]:
+    for path in own[:-keep]:
         if link_mark(path) not in linked:
             remove(Path(path))
             manifests.forget(Path(path))
