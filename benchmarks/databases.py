@@ -17,7 +17,7 @@ from statistics import median
 from typing import Any
 
 from benchmarks import page
-from benchmarks.plan import HOLDFAST, CommandError, cluster, run, say, status_of
+from benchmarks.plan import HEALTHY_S, HOLDFAST, CommandError, cluster, healthy, run, say
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_of
 from holdfast.lab.lab import lab_obstacle
@@ -38,7 +38,7 @@ layers:
 """
 HOSTS = ("a", "b", "c")
 CLIENT = Path(__file__).with_name("database_client.py").read_text()
-IDLE_S, BUSY_S, FAULT_S, HEALTHY_S = 30, 10, 5, 180
+IDLE_S, BUSY_S, FAULT_S = 30, 10, 5
 SYSBENCH = ("sysbench", "--table-size=50000", "--rand-type=uniform", "--threads=8", f"--time={BUSY_S}")
 FILES = ("glusterd", "holdfast-files", "holdfast-files-relay@*")
 KILL, POWER, SWITCHOVER = "the leading server's process is killed", "its host loses power", "switchover"
@@ -84,12 +84,7 @@ class Bench:
         return sum(cpu_s for cpu_s, _ in found), max(memory_mb for _, memory_mb in found)
 
     def _leader(self, engine: Engine) -> str:
-        until_s = time.monotonic() + HEALTHY_S
-        while (status := status_of(self.folder))["health"] != "healthy":
-            if time.monotonic() > until_s:
-                raise CommandError(f"the cluster is not healthy after {HEALTHY_S} s")
-            time.sleep(2)
-        own = (each for each in status["members"] if each["component"] == engine.component)
+        own = (each for each in healthy(self.folder)["members"] if each["component"] == engine.component)
         return next(str(each["host"]) for each in own if each["role"] in LEADING_ROLES)
 
     def idle(self) -> Figures:

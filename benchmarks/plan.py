@@ -30,6 +30,7 @@ ROOT = Path(__file__).resolve().parent.parent
 HOLDFAST = (sys.executable, "-m", "holdfast")
 # For making a cluster, and for a rival that acts for the first time.
 TIMEOUT_S = 1200.0
+HEALTHY_S = 180
 LIMITS_S = {3: 1.0, 9: 2.0}
 THREE = """\
 name: bench3
@@ -129,31 +130,40 @@ def cpu_of_children_s() -> float:
 
 
 @contextmanager
-def cluster(machines: int, spec: str = "") -> Iterator[Path]:
-    """Make a lab with a cluster that is as it should be; yields its folder. Nothing of it stays, on SIGTERM neither.
+def machines_for(spec: str, *sources: Path) -> Iterator[Path]:
+    """Make a lab of empty machines; yields its folder. Nothing of it stays, on SIGTERM neither.
 
-    ``spec``: another cluster file than the one for so many machines.
+    ``sources``: folders that are copied beside the cluster file, as the sample shop is.
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as name:
         folder = Path(name)
-        shutil.copytree(
-            ROOT / "examples" / "shop", folder / "shop", ignore=shutil.ignore_patterns("__pycache__", ".*")
-        )
-        (folder / "cluster.yaml").write_text((spec or SPECS[machines]).replace("PACKAGES", PACKAGES))
-        say(f"a lab of {machines} machines, and the cluster on it (some minutes)")
+        for source in (ROOT / "examples" / "shop", *sources):
+            shutil.copytree(source, folder / source.name, ignore=shutil.ignore_patterns("__pycache__", ".*"))
+        (folder / "cluster.yaml").write_text(spec.replace("PACKAGES", PACKAGES))
         before = signal.signal(signal.SIGTERM, _leave)
         try:
             run([*HOLDFAST, "lab", "up"], folder)
-            run([*HOLDFAST, "apply", "--yes"], folder)
             yield folder
         finally:
             signal.signal(signal.SIGTERM, before)
             run([*HOLDFAST, "lab", "down"], folder)
 
 
-def status_of(folder: Path) -> dict[str, Any]:
+@contextmanager
+def cluster(machines: int, spec: str = "") -> Iterator[Path]:
+    """Make a lab with a cluster that is as it should be; yields its folder.
+
+    ``spec``: another cluster file than the one for so many machines.
+    """
+    say(f"a lab of {machines} machines, and the cluster on it (some minutes)")
+    with machines_for(spec or SPECS[machines]) as folder:
+        run([*HOLDFAST, "apply", "--yes"], folder)
+        yield folder
+
+
+def status_of(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> dict[str, Any]:
     """Return what ``holdfast status`` says of the cluster in a folder, healthy or not. Raises CommandError."""
-    argv = (*HOLDFAST, "status", "-o", "json")
+    argv = (*holdfast, "status", "-o", "json")
     done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     try:
         found: dict[str, Any] = json.loads(done.stdout)
@@ -162,14 +172,25 @@ def status_of(folder: Path) -> dict[str, Any]:
     return found
 
 
+def healthy(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> dict[str, Any]:
+    """Wait until the cluster is healthy, and return the status that says so. Raises CommandError."""
+    until_s = time.monotonic() + HEALTHY_S
+    while (status := status_of(folder, holdfast))["health"] != "healthy":
+        if time.monotonic() > until_s:
+            sick = [f"{each['name']}: {each['reason']}" for each in status["members"] if each["reason"]]
+            raise CommandError(f"the cluster is not healthy after {HEALTHY_S} s: {'; '.join(sick)}")
+        time.sleep(2)
+    return status
+
+
 def _leave(number: int, _frame: object) -> None:
     # As a shell says that a program was ended by a signal.
     raise SystemExit(128 + number)
 
 
-def plan(folder: Path) -> None:
+def plan(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> None:
     """Make a plan; it must be whole and empty."""
-    found = json.loads(run([*HOLDFAST, "plan", "--output", "json"], folder).stdout)
+    found = json.loads(run([*holdfast, "plan", "--output", "json"], folder).stdout)
     if found["changes"] or found["unreachable"]:
         raise CommandError(f"the plan should be empty: {json.dumps(found)[:2000]}")
 
