@@ -76,8 +76,8 @@ def test_the_written_file_is_judged_as_it_was_proposed(hosting: str, outage_s: f
 
 
 def test_more_servers_do_not_relieve_the_leader() -> None:
-    # 40 processors in all: 8 for the leader, and 32 shared by the servers that are left.
-    answers = understood({"traffic": "280 rps", "peak": "1", "growth": "none", "page_ms": "100"})
+    # 39 processors in all: a fifth for the leader, and the rest shared by the servers that are left.
+    answers = understood({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "100"})
     shapes = ((3, 1), (5, 1), (5, 2), (30, 1))
     found = [sizes_of(answers, PRICES, [EVERYTHING] * count, dead)[0].server.processors for count, dead in shapes]
     assert found == [32, 16, 32, 16]

@@ -1,4 +1,4 @@
-"""The load that follows from the answers, and the servers that carry it. All constants are rules of thumb."""
+"""The load that follows from the answers, and the servers that carry it. Most constants are rules of thumb."""
 
 from collections.abc import Iterator, Sequence
 from math import ceil, inf, prod
@@ -23,6 +23,9 @@ REQUESTS_PER_VISIT = {
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Processors that are busier than this let visitors wait.
 FULL = 0.7
+# Measured (`benchmarks/price.py`, `benchmarks/idle.py`): a page's processor time on a cluster as a multiple of that
+# on one plain server, and the processors that a host with every layer keeps busy at rest.
+CLUSTER_PRICE, AT_REST = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
 DATABASE_SHARE = 0.2
 # Disks are planned further ahead than processors: servers are easier to add than data is to move.
@@ -98,6 +101,8 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
     ``dead``: how many of them may be dead in the busiest minutes.
     """
     load, found = load_of(answers), []
+    # A figure of the user's own comes from `holdfast load`, so from a cluster.
+    needed = processors(answers, load) * (1 if "page_ms" in answers.given else CLUSTER_PRICE)
     serving = max(1, sum("app" in each for each in hosts) - dead)
     has_database = any("database" in each for each in hosts)
     roles = [_role(each, has_database) for each in hosts]
@@ -105,26 +110,27 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         alike = [each for each, its in zip(hosts, roles, strict=True) if its == role]
         app, database = "app" in alike[0], "database" in alike[0]
         app_share = app * (1 - DATABASE_SHARE * has_database) / serving
-        busy = processors(answers, load) * (app_share + database * DATABASE_SHARE)
+        busy = needed * (app_share + database * DATABASE_SHARE)
         memory = {
             "the system": SYSTEM_MEMORY_GB,
-            "the application": app * max(2, processors(answers, load) * app_share) * answers.software.worker_gb,
+            "the application": app * max(2, needed * app_share) * answers.software.worker_gb,
             "the database's cache": database * hot_gb(load),
         }
         disk = max((_disk(load, each, has_database) for each in alike), key=lambda each: sum(each.values()))
-        able = [it for it in prices.servers if it.processors >= busy and it.memory_gb >= sum(memory.values())]
+        least = busy + AT_REST
+        able = [it for it in prices.servers if it.processors >= least and it.memory_gb >= sum(memory.values())]
         if not able or sum(disk.values()) > LARGEST_DISK_GB:
             return ()
         server = min(able, key=lambda each: each.price)
-        spare = any(busy <= each.processors < server.processors for each in prices.servers)
+        spare = any(least <= each.processors < server.processors for each in prices.servers)
         why_more = "; the others come with the cheapest server that has enough memory" * spare
         reasons = (
-            ("processors", _why_busy(busy, serving * app, database) + why_more),
+            ("processors", _why_busy(busy and least, serving * app, database) + why_more),
             ("memory", _shares(memory)),
             ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}"),
         )
         disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()), 20))
-        capacity_per_s = load.planned_per_s * server.processors / busy if busy else inf
+        capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
         found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons))
     return tuple(found)
 

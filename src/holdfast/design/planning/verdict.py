@@ -9,7 +9,14 @@ from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S, balancer_s
 from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, needs_early_failover
 from holdfast.design.planning.proposal import Alternative, Kind, Load, Proposal, Refusal
-from holdfast.design.planning.size import DATABASE_SHARE, LARGEST_DISK_GB, YEARS, fullest_disk_gb, processors
+from holdfast.design.planning.size import (
+    CLUSTER_PRICE,
+    DATABASE_SHARE,
+    LARGEST_DISK_GB,
+    YEARS,
+    fullest_disk_gb,
+    processors,
+)
 from holdfast.design.planning.units import amount, rounded
 from holdfast.model.spec import Spec
 from holdfast.model.storage import BackupOptions
@@ -231,8 +238,9 @@ def advice(found: Proposal, spec: Spec, cheaper: Sequence[str]) -> Iterator[str]
         yield "Holdfast has been measured on small lab machines only. Test a cluster of this size before you buy it."
     if "page_ms" not in found.answers.given:
         yield (
-            f"The sizes assume {found.answers.page_ms:g} ms of processor time per request. Measure yours with "
-            "`holdfast load`, and give it as `page_ms`."
+            f"The sizes assume {found.answers.page_ms:g} ms of processor time per request on a plain server, and "
+            f"{CLUSTER_PRICE:g} times that on a cluster. Measure yours with `holdfast load`, "
+            "and give it as `page_ms`."
         )
 
 
