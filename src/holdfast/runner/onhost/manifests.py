@@ -125,7 +125,7 @@ def _described(path: Path) -> str:
 def _signature(folder: Path, names: Iterable[str]) -> str:
     """Return what changes with these files or their manifest, and with a boot. Nobody can set a ctime back."""
     whole = hashlib.sha256(BOOT_ID.read_bytes())
-    for path in (_place(folder, "json"), *(f"{folder}/{name}" for name in names)):
+    for path in (str(_place(folder, "json")), *(f"{folder}/{name}" for name in names)):
         with suppress(OSError):
             found = os.lstat(path)
             whole.update(f"{found.st_ino} {found.st_size} {found.st_ctime_ns}".encode())
