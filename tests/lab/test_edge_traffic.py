@@ -233,6 +233,7 @@ def test_files_of_pages_are_kept_and_nothing_personal_is(site: LabCluster) -> No
     finally:
         for host in site.hosts:
             site.inside(host, "systemctl", "start", "app")
+        site.ready()
 
 
 @pytest.mark.long
