@@ -23,7 +23,7 @@ TITLE = "At rest, and how long commands take"
 # The last commit before the cluster was made lighter.
 REFERENCE = "fbc184aa"
 TILL = ROOT / "tests/data/till"
-# The first backups run after an apply. The window holds a whole period of every frequent timer.
+# The window holds a whole period of every frequent timer.
 SETTLE_S, IDLE_S = 45, 60
 LARGE_FILES, LARGE_FILE_BYTES = 3000, 105_000
 SHOWN_UNITS = 12
@@ -76,6 +76,8 @@ def at_rest(folder: Path, holdfast: Sequence[str]) -> dict[str, float]:
     """Apply the cluster file, and return the processors that each unit then keeps busy without a visitor."""
     run([*holdfast, "apply", "--yes"], folder)
     healthy(folder, holdfast)
+    # Else a timer makes the first one, perhaps while the cluster should be at rest.
+    run([*holdfast, "backup", "run", "--yes"], folder)
     time.sleep(SETTLE_S)
     meter = Meter(folder)
     time.sleep(IDLE_S)
