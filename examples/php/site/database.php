@@ -5,8 +5,7 @@ function connect(): PDO
 {
     $url = parse_url(getenv('DATABASE_URL'));
     $where = sprintf('pgsql:host=%s;port=%d;dbname=%s;', $url['host'], $url['port'], ltrim($url['path'], '/'));
-    // Persistent: each PHP process logs in once, not once for each page.
-    return new PDO($where . strtr($url['query'], '&', ';'), $url['user'], $url['pass'], [PDO::ATTR_PERSISTENT => true]);
+    return new PDO($where . strtr($url['query'], '&', ';'), $url['user'], $url['pass']);
 }
 
 /** Does some work, and does it again when the leader died meanwhile: another server leads within seconds.

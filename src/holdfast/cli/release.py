@@ -33,8 +33,6 @@ from holdfast.runner.plan import Plan
 from holdfast.runner.releases import RELEASES_KEPT, Releases
 from holdfast.views.changes import plan_lines
 
-# Less than a person takes to confirm, or a server to build. A colleague's change is refused all the same.
-JUST_PLANNED_S = 0.5
 Line = tuple[str, ...]
 NameArgument = Annotated[str, typer.Argument(help="The application, when the file has several.", show_default=False)]
 
@@ -117,11 +115,10 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
     whose = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {line[-1][:12]} of {whose} live?", yes)
     build_missing(cluster)
-    operation = Operation("release", (plan,), just_planned=time.monotonic() - planned_s < JUST_PLANNED_S)
     back = f"holdfast release rollback{release_word(spec, layer)}"
     with under_way(f"run holdfast release to continue, or {back} to go back; a running before_release will finish"):
         try:
-            asyncio.run(cluster.carry_out(operation, choose))
+            asyncio.run(cluster.carry_out(Operation("release", (plan,), planned_s), choose))
         except RunError as error:
             if releases.line(layer) == before:
                 # It was not even chosen: nothing was changed.

@@ -1,6 +1,7 @@
 """A cluster as its operator handles it: the file, the design, the vault, and what is done with them."""
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -52,6 +53,8 @@ NO_ALERTS = "this cluster sends no alerts: add metrics: {} under layers, and app
 NOBODY_TOLD = "alerts have no receiver: add one under alerts in the metrics layer, and apply"
 # Alerts wait for others like them before they are sent, and a server may be slow to refuse one.
 ALERT_TIMEOUT_S = 90.0
+# Enough to take the lock, not to build or to wait for a task. A colleague's change is refused all the same.
+FRESH_PLAN_S = 2.0
 
 
 class StaleError(KnownError):
@@ -233,7 +236,8 @@ class Cluster:
                     match step:
                         case Plan():
                             run.write("plan.json", step.as_json())
-                            plan = step if operation.just_planned else await self._confirmed(ctx, step)
+                            is_fresh = time.monotonic() - operation.planned_s < FRESH_PLAN_S
+                            plan = step if is_fresh else await self._confirmed(ctx, step)
                             await self._converge(ctx, plan, operation.command, begin)
                         case Restart():
                             await converge.restart(ctx, step.component)

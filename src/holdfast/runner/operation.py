@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from math import inf
 
 from holdfast.design.design import Design
 from holdfast.model.backup import Copy
@@ -64,12 +65,12 @@ class Operation:
     """Steps in their order: tasks that components return, restarts, and plans, which bring the servers to the design.
 
     ``command``: the words after ``holdfast`` that ask for it. By them a second run finds what the first one left.
-    ``just_planned``: nobody and nothing was waited for since its plan was made, so that is not made a second time.
+    ``planned_s``: when its plan was made, on the monotonic clock; one of a moment ago is not made a second time.
     """
 
     command: str
     steps: tuple[Task | Plan | Restart | MatchRelease | Patch, ...]
-    just_planned: bool = False
+    planned_s: float = -inf
 
 
 def switchover_of(design: Design, component: str, to_host: str, readings: Mapping[Member, Reading]) -> Operation:
