@@ -2,7 +2,9 @@
 
 import csv
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
@@ -35,6 +37,23 @@ def statistic(cluster: LabCluster, host: str, proxy: str, server: str, column: s
     return next(row[column] for row in rows if (row["pxname"], row["svname"]) == (proxy, server))
 
 
+@contextmanager
+def failing_checks(cluster: LabCluster, *hosts: str) -> Iterator[None]:
+    """Have hosts take their application for unwell, though it answers; the edge has had time to be told."""
+
+    def set_to(state: str) -> None:
+        words = "; ".join(f"set server here_app/{each} state {state}" for each in ("first", "second"))
+        for host in hosts:
+            cluster.inside(host, *ADMIN, stdin=f"{words}\n")
+
+    try:
+        set_to("maint")
+        time.sleep(TOLD_WITHIN_S)
+        yield
+    finally:
+        set_to("ready")
+
+
 def test_hosts_are_seldom_checked_at_rest(cluster: LabCluster, measured: Measured) -> None:
     time.sleep(2)
     before = int(statistic(cluster, "c", "health", "FRONTEND", "req_tot"))
@@ -47,21 +66,19 @@ def test_hosts_are_seldom_checked_at_rest(cluster: LabCluster, measured: Measure
 
 
 def test_an_edge_at_rest_is_told_that_an_application_is_out(cluster: LabCluster, measured: Measured) -> None:
-    def set_to(state: str) -> None:
-        words = "; ".join(f"set server here_app/{each} state {state}" for each in ("first", "second"))
-        cluster.inside("c", *ADMIN, stdin=f"{words}\n")
-
     seen = []
     for _ in range(3):
         time.sleep(2.3)
-        try:
-            set_to("maint")
-            time.sleep(TOLD_WITHIN_S)
+        with failing_checks(cluster, "c"):
             seen.append(statistic(cluster, "a", "web_app", "c", "status"))
-        finally:
-            set_to("ready")
     with measured.in_time():
         assert seen == ["MAINT"] * 3
+
+
+def test_a_check_that_is_wrong_about_all_servers_costs_no_page(cluster: LabCluster) -> None:
+    page = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", f"https://{cluster.vip}/cart")
+    with failing_checks(cluster, *cluster.hosts):
+        assert cluster.inside("a", *page) == "200"
 
 
 def test_more_sessions_than_the_database_takes_wait_and_none_is_refused(cluster: LabCluster) -> None:

@@ -203,7 +203,9 @@ def _for_metrics(host: str) -> tuple[File, ...]:
 def _sessions(spec: Spec) -> str:
     # A connection that was begun just before has failed by then, too.
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
-    return render(__package__, "sessions.lua.j2", wait_ms=WAIT_MS, connect_ms=connect_ms + 50)
+    # A server that does not lead is asked as often as it may take to connect to it.
+    times = {"wait_ms": WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
+    return render(__package__, "sessions.lua.j2", **times)
 
 
 def _configuration(context: Context) -> str:
