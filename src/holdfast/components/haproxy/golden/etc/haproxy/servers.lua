@@ -93,10 +93,11 @@ local function watch()
   repeat
     core.msleep(LOOK_MS)
   until not look() and now_ms() >= awake_until_ms
-  is_awake = false
   for _, host in pairs(hosts) do
     host.server:check_disable()
   end
+  -- Last: HAProxy may interrupt this function, and a request in between must not find the checks resumed for it.
+  is_awake = false
 end
 
 local function wake(for_ms)

@@ -31,7 +31,8 @@ end)
 
 -- No session goes to a new leader before the old one has failed a check. So while the leader passes every check, the
 -- others are asked only once in a round; from its first failure on they are asked at full rate.
-local ROUND_MS, GLANCE_MS = 2000, 260
+-- A glance is just longer than the interval of any of their checks.
+local PAUSE_MS, GLANCE_MS = 1740, 260
 local led = {}
 
 core.register_init(function()
@@ -78,6 +79,6 @@ core.register_task(function()
     for _, servers in pairs(led) do
       pause_followers(servers)
     end
-    core.msleep(ROUND_MS - GLANCE_MS)
+    core.msleep(PAUSE_MS)
   end
 end)
