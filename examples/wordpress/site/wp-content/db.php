@@ -4,14 +4,6 @@ class Patient_Database extends wpdb
 {
     private const PATIENCE_S = 15;
 
-    // A persistent connection: each PHP process logs in once, not once for each page.
-    public function parse_db_host($host)
-    {
-        $parts = parent::parse_db_host($host);
-        $parts[0] = "p:$parts[0]";
-        return $parts;
-    }
-
     public function db_connect($allow_bail = true)
     {
         for ($until = time() + self::PATIENCE_S; $allow_bail && time() < $until; usleep(200_000)) {
