@@ -263,11 +263,8 @@ def routed_databases(context: Context) -> Iterator[Database]:
                 bindings.sort(key=lambda each: each.host != context.host)
             servers = _servers(each for each in bindings if each.host.site == context.host.site)
             far = _servers(each for each in bindings if each.host.site != context.host.site)
-            checks, sessions = (
-                (terms.leader, terms.replica),
-                share(terms.max_sessions, len(context.spec.hosts_of("app"))),
-            )
-            yield Database(own, *ports_of(layer), servers, *checks, terms.all_write, far, sessions)
+            most = share(terms.max_sessions, len(context.spec.hosts_of("app")))
+            yield Database(own, *ports_of(layer), servers, terms.leader, terms.replica, terms.all_write, far, most)
 
 
 def share(max_sessions: int, hosts: int) -> int:
