@@ -7,7 +7,6 @@ import argparse
 import json
 import os
 import subprocess
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator
@@ -17,10 +16,9 @@ from statistics import median
 from typing import Any
 
 from benchmarks import page
-from benchmarks.plan import HEALTHY_S, HOLDFAST, CommandError, cluster, healthy, run, say
+from benchmarks.plan import HEALTHY_S, HOLDFAST, CommandError, cluster, healthy, publish, run, say
 from holdfast.cli.common import open_design
 from holdfast.cli.lab import lab_of
-from holdfast.lab.lab import lab_obstacle
 from holdfast.views.symbols import LEADING_ROLES
 
 TITLE = "PostgreSQL and Galera side by side"
@@ -171,16 +169,12 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--page", action="store_true", help="replace this section of docs/measured.md")
     chosen = parser.parse_args()
-    if reason := lab_obstacle():
-        sys.exit(reason)
-    try:
+
+    def section() -> str:
         with cluster(len(HOSTS), SPEC) as folder:
-            text = report(Bench(folder).everything(chosen.runs))
-    except CommandError as error:
-        sys.exit(str(error))
-    sys.stdout.write(f"{text}\n")
-    if chosen.page:
-        page.write(TITLE, text)
+            return report(Bench(folder).everything(chosen.runs))
+
+    publish(TITLE, section, to_page=chosen.page)
 
 
 if __name__ == "__main__":

@@ -15,9 +15,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks import page
-from benchmarks.plan import HOLDFAST, PACKAGES, ROOT, CommandError, healthy, machines_for, plan, run, say, timed
+from benchmarks.plan import (
+    HOLDFAST,
+    PACKAGES,
+    ROOT,
+    healthy,
+    machines_for,
+    plan,
+    publish,
+    run,
+    say,
+    timed,
+)
 from benchmarks.usage import Meter
-from holdfast.lab.lab import lab_obstacle
 
 TITLE = "At rest, and how long commands take"
 # The last commit before the cluster was made lighter.
@@ -153,15 +163,7 @@ def main() -> None:
     parser.add_argument("--against", default=REFERENCE, metavar="COMMIT")
     parser.add_argument("--page", action="store_true", help="replace this section of docs/measured.md")
     chosen = parser.parse_args()
-    if reason := lab_obstacle():
-        sys.exit(reason)
-    try:
-        text = measure(chosen.against)
-    except CommandError as error:
-        sys.exit(str(error))
-    sys.stdout.write(f"{text}\n")
-    if chosen.page:
-        page.write(TITLE, text)
+    publish(TITLE, lambda: measure(chosen.against), to_page=chosen.page)
 
 
 if __name__ == "__main__":

@@ -183,6 +183,19 @@ def healthy(folder: Path, holdfast: Sequence[str] = HOLDFAST) -> dict[str, Any]:
     return status
 
 
+def publish(title: str, section: Callable[[], str], *, to_page: bool) -> None:
+    """Measure a section of the page and print it; exit with the reason if there can be no lab, or a command fails."""
+    if reason := lab_obstacle():
+        sys.exit(reason)
+    try:
+        text = section()
+    except CommandError as error:
+        sys.exit(str(error))
+    sys.stdout.write(f"{text}\n")
+    if to_page:
+        page.write(title, text)
+
+
 def _leave(number: int, _frame: object) -> None:
     # As a shell says that a program was ended by a signal.
     raise SystemExit(128 + number)

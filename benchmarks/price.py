@@ -11,7 +11,6 @@ import re
 import secrets
 import ssl
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -23,9 +22,8 @@ from statistics import median
 from urllib.parse import urlencode
 
 from benchmarks import page
-from benchmarks.plan import HOLDFAST, ROOT, TIMEOUT_S, CommandError, healthy, machines_for, run, say
+from benchmarks.plan import HOLDFAST, ROOT, TIMEOUT_S, CommandError, healthy, machines_for, publish, run, say
 from benchmarks.usage import Meter
-from holdfast.lab.lab import lab_obstacle
 
 TITLE = "What the cluster costs a request"
 VIP, PLAIN = "10.78.6.100", "10.78.6.14"
@@ -233,18 +231,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=TITLE)
     parser.add_argument("--page", action="store_true", help="replace this section of docs/measured.md")
     chosen = parser.parse_args()
-    if reason := lab_obstacle():
-        sys.exit(reason)
-    say("a lab of four machines, and both sites on them (some minutes)")
-    try:
+
+    def section() -> str:
+        say("a lab of four machines, and both sites on them (some minutes)")
         with machines_for(SPEC, WORDPRESS) as folder:
             set_up(folder)
-            text = measure(folder)
-    except CommandError as error:
-        sys.exit(str(error))
-    sys.stdout.write(f"{text}\n")
-    if chosen.page:
-        page.write(TITLE, text)
+            return measure(folder)
+
+    publish(TITLE, section, to_page=chosen.page)
 
 
 if __name__ == "__main__":
