@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
 
 from holdfast.model.probes import Output
-from holdfast.wire.base import WireError
+from holdfast.wire.base import WireError, once
 
 # Whoever says nothing for so long waits for an answer.
 PAUSE_S = 0.01
@@ -43,6 +43,10 @@ class FakeWire:
             yield line
         if done.exit_code:
             raise WireError(f"{self.host}: remote helper ended with {done.exit_code}: {done.stderr}")
+
+    def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
+        """Yield the lines of the function's answer; see `Wire.exchange`."""
+        return self.lines(argv, once(request))
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return the port of this computer that stands for it; see `Wire.forward`."""

@@ -23,7 +23,7 @@ from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.runner import agent
 from holdfast.runner.onhost import fault, switch
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import Wire, WireError, once
 from holdfast.wire.local import LocalWire
 
 Data = dict[str, Any]
@@ -233,10 +233,10 @@ def test_commands_run_here() -> None:
         begun = time.monotonic()
         assert (await wire.run(("sh", "-c", "sleep 60 & sleep 60"), timeout_s=0.2)).exit_code == 124
         assert time.monotonic() - begun < 5
-        lines = [line async for line in wire.lines(("sh", "-c", "cat; echo end"), agent.once(b"one\n"))]
+        lines = [line async for line in wire.lines(("sh", "-c", "cat; echo end"), once(b"one\n"))]
         assert lines == ["one", "end"]
         with pytest.raises(WireError, match="ended with 4"):
-            assert [line async for line in wire.lines(("sh", "-c", "exit 4"), agent.once(b""))] == []
+            assert [line async for line in wire.lines(("sh", "-c", "exit 4"), once(b""))] == []
         assert await wire.forward(5432) == 5432
         with pytest.raises(WireError):
             await wire.forward(5432, "10.0.0.9")

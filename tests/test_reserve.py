@@ -104,5 +104,6 @@ def test_a_disk_without_any_room_is_named_and_not_its_number(
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(act, "answer", full)
-    main({"ask": "act"})
+    with pytest.raises(SystemExit):
+        main({"ask": "act"}, stay=False)
     assert "remove something" in json.loads(capsys.readouterr().out)["why"]

@@ -5,10 +5,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 
-from holdfast.runner.agent import once
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import Wire, WireError, once
 
 # Arguments: a mark, then the command. Both its outputs come as one, then a line with the mark and its exit code.
 WITH_CODE = 'mark=$1; shift; "$@" 2>&1; printf "\\n%s%s\\n" "$mark" "$?"'

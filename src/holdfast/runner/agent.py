@@ -15,13 +15,16 @@ from holdfast.model.templates import module
 from holdfast.wire.base import Wire, WireError
 
 _PACKAGE = "holdfast.runner.onhost"
-# The first line of standard input holds the modules and the request; what follows it is left for them to read.
+# A line of standard input holds the modules and the request. What follows it is the next one if the helper is to
+# stay, and else left for the modules to read.
 _BOOT = (
     "import sys,json,types,zlib,base64\n"
-    "d=json.loads(zlib.decompress(base64.b64decode(sys.stdin.buffer.readline())))\n"
-    "for n,t in d['modules']:\n"
-    " m=types.ModuleType(n);m.__path__=[];sys.modules[n]=m;exec(compile(t,n,'exec'),m.__dict__)\n"
-    "m.main(d['request'])\n"
+    "for line in sys.stdin.buffer:\n"
+    " d=json.loads(zlib.decompress(base64.b64decode(line)))\n"
+    " for n,t in d['modules']:\n"
+    "  if n not in sys.modules:\n"
+    "   m=sys.modules[n]=types.ModuleType(n);m.__path__=[];exec(compile(t,n,'exec'),m.__dict__)\n"
+    " sys.modules[n].main(d['request'],d['stay'])\n"
 )
 # -S: the standard library is enough, so Python need not look for the server's packages.
 ARGV = ("python3", "-I", "-S", "-c", _BOOT)
@@ -46,9 +49,9 @@ def source(name: str) -> str:
     return (files(_PACKAGE) / f"{name}.py").read_text()
 
 
-def payload(ask: str, request: Data) -> bytes:
-    """Return what is sent over standard input for a request."""
-    data = json.dumps({"modules": _modules(ask), "request": {"ask": ask} | request})
+def payload(ask: str, request: Data, stay: bool = False) -> bytes:
+    """Return what is sent over standard input for a request; ``stay``: the helper then waits for another one."""
+    data = json.dumps({"modules": _modules(ask), "request": {"ask": ask} | request, "stay": stay})
     return base64.b64encode(zlib.compress(data.encode(), 1)) + b"\n"
 
 
@@ -60,7 +63,8 @@ async def events(
     Raises AskError for a failure, WireError for a lost wire.
     """
     answered = False
-    async for line in wire.lines(ARGV, _after(payload(ask, request), talk)):
+    sent = payload(ask, request, stay=talk is None)
+    async for line in wire.exchange(ARGV, sent) if talk is None else wire.lines(ARGV, _after(sent, talk)):
         event = event_of(line)
         if event["event"] == "failed":
             raise AskError(event["why"])
@@ -78,11 +82,6 @@ async def ask(wire: Wire, ask: str, request: Data, talk: AsyncIterable[bytes] | 
     return answer
 
 
-async def once(data: bytes) -> AsyncIterator[bytes]:
-    """Yield one chunk: standard input that ends after it."""
-    yield data
-
-
 async def from_file(path: Path) -> AsyncIterator[bytes]:
     """Yield the content of a file in pieces."""
     with path.open("rb") as file:
@@ -90,11 +89,10 @@ async def from_file(path: Path) -> AsyncIterator[bytes]:
             yield piece
 
 
-async def _after(first: bytes, more: AsyncIterable[bytes] | None) -> AsyncIterator[bytes]:
+async def _after(first: bytes, more: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
     yield first
-    if more is not None:
-        async for chunk in more:
-            yield chunk
+    async for chunk in more:
+        yield chunk
 
 
 def event_of(line: str) -> Data:

@@ -18,7 +18,7 @@ from holdfast.runner.onhost.build import FOLDER
 from holdfast.runner.onhost.pieces import PIECE
 from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, packed, pieces_of, split
 from holdfast.runner.send_archive import Tell, send_pieces
-from holdfast.wire.base import Wire
+from holdfast.wire.base import Wire, once
 
 # What a server sends goes to all others: one that was taken over is not to reach them that way.
 DISTRUST = "the build was discarded. Check that server for a compromise before you build there again"
@@ -56,7 +56,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
             parts = await _send_pieces(host, wire, place, what.source if "release" in wanted else (), tell)
             rest = packed(parts.rest)
             request |= {"source": place, "pieces": parts.names, "size_bytes": len(rest)}
-            async for event in agent.events(wire, "build", request, agent.once(rest)):
+            async for event in agent.events(wire, "build", request, once(rest)):
                 if event["event"] == "data":
                     part: str = event["part"]
                     if part not in files:

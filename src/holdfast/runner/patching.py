@@ -19,7 +19,7 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Connect, Fleet, each_host
 from holdfast.runner.operation import Patch
 from holdfast.runner.remote_tasks import without_secrets
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import Wire, WireError, once
 
 # Servers with much memory spend minutes in their firmware.
 REBOOT_TIMEOUT_S = 900.0
@@ -135,7 +135,7 @@ async def follow(fleet: Fleet, host: str, connect: Connect, tell: Callable[[Even
     heard, heard_s = 0, time.monotonic()
     while True:
         with suppress(WireError):
-            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(heard)), agent.once(b"")):
+            async for line in fleet.wires[host].lines((PROGRAM, "follow", str(heard)), once(b"")):
                 event, heard_s = agent.event_of(line), time.monotonic()
                 if "text" in event:
                     heard += 1

@@ -30,7 +30,7 @@ from holdfast.runner.releases import Releases, packed
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
 from holdfast.runner.sealing import CURRENT, MANIFEST, STAMP, VAULT, Current, Stamp
 from holdfast.runner.vault import private_folder
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import Wire, WireError, once
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 LAYOUT = "layout.json"
@@ -125,7 +125,7 @@ async def keep(design: Design, fleet: Fleet, folder: Path, key: str, command: st
         missing = (await agent.ask(wire, "state", request | {"private": _is_private(design, host)}))["missing"]
         for name in (each for each in digests if each in missing):
             large = {"large": name, "size_bytes": len(sealed(name))}
-            await agent.ask(wire, "state", large, agent.once(sealed(name)))
+            await agent.ask(wire, "state", large, once(sealed(name)))
         if missing:
             await agent.ask(wire, "state", request)
 

@@ -1,6 +1,6 @@
 """The one way to reach a machine."""
 
-from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -61,6 +61,12 @@ class Wire(Protocol):
         Raises WireError, also when the command fails.
         """
 
+    def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
+        """Send a request to a command that answers one after the other, and yield the lines before an empty one.
+
+        The command may be kept for the next request. Raises WireError, also when it fails.
+        """
+
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return a port of this computer that leads to a port as the machine itself reaches it.
 
@@ -69,3 +75,8 @@ class Wire(Protocol):
 
     async def close(self) -> None:
         """Give the connection back."""
+
+
+async def once(data: bytes) -> AsyncIterator[bytes]:
+    """Yield one chunk: standard input that ends after it."""
+    yield data

@@ -8,7 +8,7 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncGenerator, AsyncIterable, Sequence
 
 from holdfast.model.probes import Output
-from holdfast.wire.base import WireError
+from holdfast.wire.base import WireError, once
 
 # The longest line that a command may print, in bytes.
 LINE_LIMIT = 16 * 2**20
@@ -49,6 +49,13 @@ class LocalWire:
             await _end(process)
         if process.returncode:
             raise WireError(f"this computer: local helper ended with {process.returncode}")
+
+    async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
+        """Yield the answer to a request from a command that is started for it alone; see `Wire.exchange`."""
+        async with contextlib.aclosing(self.lines(argv, once(request))) as lines:
+            async for line in lines:
+                if line:
+                    yield line
 
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return the port itself: this computer reaches its own ports already; see `Wire.forward`."""

@@ -86,6 +86,7 @@ class SshWire:
         self._connection = connection
         self._prefix = ("sudo", "-n") if sudo else ()
         self._forwards: dict[tuple[str, int], asyncio.Task[asyncssh.SSHListener]] = {}
+        self._idle: dict[str, asyncssh.SSHClientProcess[bytes] | None] = {}
 
     async def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 60.0) -> Output:
         """Run a command to its end; see `Wire.run`."""
@@ -110,10 +111,34 @@ class SshWire:
                         yield line.decode(errors="replace").rstrip("\n")
                 finally:
                     feeding.cancel()
-                stderr = await process.stderr.read()
-                done = await process.wait()
+                await self._ended(process)
         except (asyncssh.Error, OSError) as error:
             raise WireError(f"{self._host}: connection lost: {error}") from error
+
+    async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
+        """Yield the answer of a command, which then waits for the next request; see `Wire.exchange`."""
+        command = self._command(argv)
+        process = self._idle.pop(command, None)
+        try:
+            if process is None or process.is_closing():
+                process = await self._connection.create_process(command, encoding=None)
+            process.stdin.write(request)
+            async for line in _whole_lines(process.stdout):
+                if line == b"\n":
+                    # One is enough, and sshd allows a connection only ten sessions.
+                    self._idle[command], process = process, self._idle.get(command)
+                    return
+                yield line.decode(errors="replace").rstrip("\n")
+            await self._ended(process)
+        except (asyncssh.Error, OSError) as error:
+            raise WireError(f"{self._host}: connection lost: {error}") from error
+        finally:
+            if process is not None:
+                process.close()
+
+    async def _ended(self, process: asyncssh.SSHClientProcess[bytes]) -> None:
+        stderr = await process.stderr.read()
+        done = await process.wait()
         if done.exit_status != 0:
             raise WireError(f"{self._host}: remote helper ended with {done.exit_status}: {_tail(_text(stderr))}")
 

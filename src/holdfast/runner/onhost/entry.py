@@ -1,7 +1,9 @@
-"""The first and last word on a server: answers one request in JSON lines."""
+"""The first and last word on a server: answers a request in JSON lines."""
 
 import contextlib
 import errno
+import os
+import sys
 import time
 from importlib import import_module
 
@@ -13,8 +15,23 @@ NO_ROOM = "the disk is full and its reserve used up: remove something (du -xm / 
 LOOKING = ("look", "observe", "survey", "evidence", "audit")
 
 
-def main(request: Data) -> None:
-    """Answer one request by the module it asks for; every failure becomes an answer."""
+def main(request: Data, stay: bool) -> None:
+    """Answer a request, and exit unless we are to ``stay``: then an empty line ends the answer.
+
+    Starting Python and loading the modules takes longer than most answers, and an apply asks dozens of times.
+    """
+    # A child answers, so that no request inherits the priority, the user or the caches of another.
+    if not stay or not (child := os.fork()):
+        _answer(request)
+        sys.exit()
+    if code := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]):
+        sys.exit(code)
+    with contextlib.suppress(BrokenPipeError):
+        os.write(sys.stdout.fileno(), b"\n")
+
+
+def _answer(request: Data) -> None:
+    """Answer by the module that is asked for; every failure becomes an answer."""
     begun = time.monotonic()
     if request["ask"] in LOOKING:
         lower_own_priority()
