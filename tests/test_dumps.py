@@ -18,7 +18,7 @@ from holdfast.components.postgres.dump_rules import Translation as PostgresTrans
 from holdfast.model.dump import Answer, Ask, Contents, DumpError, Refusal, Talk
 from holdfast.model.errors import Exit
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import Size, size_of, uploads
+from holdfast.moving.uploads import Size, examine, uploads
 
 DATA = Path(__file__).parent / "data" / "dumps"
 
@@ -349,14 +349,27 @@ def test_uploads_have_the_same_names_from_a_folder_and_an_archive(tmp_path: Path
     (folder / "link").symlink_to("/etc/passwd")
     archive = tar(tmp_path / "a.tgz", ["./wp-content/uploads/2024/a.png"])
     for path in (folder, archive):
-        with uploads(path, "uploads") as every:
+        old = examine(path, "uploads")
+        with uploads(old) as every:
             assert [each.name for each in every] == ["2024/a.png"]
-        assert size_of(path, "uploads") == Size(1, 3)
+        assert (old.size, len(old.links)) == (Size(1, 3), 1)
+
+
+@pytest.mark.parametrize("prefix", ["", "uploads/", "wp-content/uploads/"])
+def test_a_plugins_own_folder_of_uploads_keeps_its_name(tmp_path: Path, prefix: str) -> None:
+    names = ["formidable/uploads/cv.pdf", "cv.pdf"]
+    with uploads(examine(tar(tmp_path / "a.tgz", [prefix + name for name in names]), "uploads")) as every:
+        assert [each.name for each in every] == names
+
+
+def test_an_archive_of_nothing_but_a_link_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(DumpError, match="no file, only links such as uploads/link"):
+        examine(tar(tmp_path / "a.tgz", []), "uploads")
 
 
 def test_an_archive_that_leads_out_of_the_folder_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DumpError, match="outside"):
-        size_of(tar(tmp_path / "a.tar", ["../../etc/x"]), "uploads")
+        examine(tar(tmp_path / "a.tar", ["../../etc/x"]), "uploads")
 
 
 def test_sentences_of_a_dump_name_each_thing_once() -> None:

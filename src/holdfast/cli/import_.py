@@ -28,7 +28,7 @@ from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import Size, UploadFolder, look, packed, send, size_of, upload_folders
+from holdfast.moving.uploads import OldUploads, Size, UploadFolder, examine, look, packed, send, upload_folders
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -62,8 +62,7 @@ class Data:
 class Files:
     """Files that move in, and where to."""
 
-    path: Path
-    size: Size
+    old: OldUploads
     places: tuple[UploadFolder, ...]
 
 
@@ -105,10 +104,8 @@ def import_(
     # First what costs no time to find out.
     database, places = dump and database_of(design, layer), upload_folders(design, layer, into) if files else ()
     data = _read(dump, database) if dump and database else None
-    found = Files(files, size_of(files, places[0].folder), places) if files else None
-    if found:
-        say(f"{found.path}: {counted(found.size.files, 'file')}")
-    sizes = (data.dump.stat().st_size if data else 0, found.size.size_bytes if found else 0)
+    found = Files(_examine(files, places[0].folder), places) if files else None
+    sizes = (data.dump.stat().st_size if data else 0, found.old.size.size_bytes if found else 0)
     if plan:
         answers = load_answers(file) if len(design.spec.of_kind("app")) == 1 else None
         typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
@@ -131,6 +128,14 @@ def _read(dump: Path, database: Database) -> Data:
     for line in contents_words(dump.name, contents):
         say(line)
     return Data(dump, contents, database, time.monotonic() - begun_s)
+
+
+def _examine(path: Path, folder: str) -> OldUploads:
+    old = examine(path, folder)
+    say(f"{path}: {counted(old.size.files, 'file')}" + (f" below {'/'.join(old.prefix)}" if old.prefix else ""))
+    if old.links:
+        say(f"left out, as links or special files: {listed(old.links)}")
+    return old
 
 
 @contextmanager
@@ -194,8 +199,8 @@ async def _bring(cluster: Cluster, data: Data | None, files: Files | None, repla
             begun_s = time.monotonic()
             for place in await look(fleet, files.places):
                 host = place.member.host
-                with _pace(f"files to {host}", files.size.size_bytes) as heard:
-                    archive = packed(files.path, place.folder, heard)
+                with _pace(f"files to {host}", files.old.size.size_bytes) as heard:
+                    archive = packed(files.old, heard)
                     arrived.files[host] = await send(fleet.wires[host], place, archive)
             arrived.files_s = time.monotonic() - begun_s
     return arrived
@@ -217,10 +222,11 @@ async def _load(cluster: Cluster, fleet: Fleet, data: Data, replace: bool) -> tu
 
 def _tell(data: Data | None, files: Files | None, arrived: Arrived) -> None:
     """Say what has arrived. Raises RunError when that is not all."""
-    show(arrival_lines(data.contents if data else None, arrived.rows, arrived.files, files.size if files else Size()))
+    sent = files.old.size if files else Size()
+    show(arrival_lines(data.contents if data else None, arrived.rows, arrived.files, sent))
     for each in arrived.refused:
         say(f"the database rejected this statement, and imported the rest: {each}")
     same = not data or data.contents.rows == arrived.rows
-    if not same or (files and any(size != files.size for size in arrived.files.values())):
+    if not same or any(size != sent for size in arrived.files.values()):
         raise RunError("the counts differ from what was sent; is the application writing already?")
     say("done: everything was imported. Next: check the site")

@@ -6,7 +6,7 @@ import tarfile
 import zipfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,8 @@ from holdfast.moving.source import PIECE_BYTES
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError
 
+# Hears the name of what is neither a file nor a folder.
+Skip = Callable[[str], None]
 _BLOCK = tarfile.BLOCKSIZE
 # An empty file at the end of what is sent: tar takes an archive that ends between two files for a whole one.
 _LAST = ".import-last"
@@ -71,6 +73,19 @@ class Upload:
 
 
 @dataclass(frozen=True, slots=True)
+class OldUploads:
+    """The files of an old site. ``links``: what is left out, as it is neither a file nor a folder.
+
+    ``prefix``: the folders with which all names of an archive begin, and which are cut off: wp-content/uploads.
+    """
+
+    path: Path
+    size: Size
+    prefix: tuple[str, ...]
+    links: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class UploadFolder:
     """A folder of an application on one of its hosts, and how a command is run there as the application."""
 
@@ -100,57 +115,76 @@ def upload_folders(design: Design, application: str, folder: str) -> tuple[Uploa
     return tuple(place(member) for member in design.of(design.serving(application)))
 
 
-@contextmanager
-def uploads(path: Path, folder: str) -> Iterator[Iterator[Upload]]:
-    """Yield the files of a folder or an archive, by their names below ``folder``; links and the like stay out.
+def examine(path: Path, folder: str) -> OldUploads:
+    """Read a folder or an archive that is meant for ``folder``.
 
-    Raises OSError, and DumpError for an archive that cannot be read.
+    Raises OSError, and DumpError for an archive that cannot be read or has no file: that would empty the folder.
     """
+    links: list[str] = []
+    with _entries(path, links.append) as every:
+        found = [(_parts(each.name), each.size_bytes) for each in every]
+    if not found:
+        hint = f", only links such as {links[0]}: pack what they lead to (tar --dereference)" if links else ""
+        raise DumpError(f"{path} has no file{hint}")
+    shared = Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in found])).parts
+    own = Path(folder).name
+    prefix = shared[: shared.index(own) + 1] if own in shared and not path.is_dir() else ()
+    return OldUploads(path, Size(len(found), sum(size for _, size in found)), prefix, tuple(links))
+
+
+@contextmanager
+def uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
+    """Yield the files, by the names that they get in the folder. Raises as `examine`."""
+    with _entries(old.path, lambda _name: None) as every:
+        yield (replace(each, name="/".join(_parts(each.name)[len(old.prefix) :])) for each in every)
+
+
+@contextmanager
+def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
     try:
         if path.is_dir():
-            yield _of_folder(path)
+            yield _of_folder(path, skip)
         elif zipfile.is_zipfile(path):
             with zipfile.ZipFile(path) as archive:
-                yield _below(folder, _of_zip(archive))
+                yield _of_zip(archive, skip)
         else:
             with tarfile.open(path, "r|*") as stream:
-                yield _below(folder, _of_tar(stream))
+                yield _of_tar(stream, skip)
     except (tarfile.TarError, zipfile.BadZipFile, EOFError) as error:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
-def size_of(path: Path, folder: str) -> Size:
-    """Count what is in a folder or an archive."""
-    with uploads(path, folder) as every:
-        sizes = [each.size_bytes for each in every]
-    return Size(len(sizes), sum(sizes))
-
-
-def _of_folder(path: Path) -> Iterator[Upload]:
+def _of_folder(path: Path, skip: Skip) -> Iterator[Upload]:
     for place, folders, names in os.walk(path):
         folders.sort()
-        for each in (Path(place, name) for name in sorted(names)):
+        for each in (Path(place, name) for name in sorted((*names, *folders))):
             if each.is_file() and not each.is_symlink():
                 found = each.stat()
                 yield Upload(str(each.relative_to(path)), found.st_size, found.st_mtime, partial(_opened, each))
+            elif each.is_symlink() or not each.is_dir():
+                skip(str(each.relative_to(path)))
 
 
 def _opened(path: Path) -> IO[bytes]:
     return path.open("rb")
 
 
-def _of_zip(archive: zipfile.ZipFile) -> Iterator[Upload]:
+def _of_zip(archive: zipfile.ZipFile, skip: Skip) -> Iterator[Upload]:
     for each in archive.infolist():
         # The upper half is the mode that a file had on Unix.
         if not each.is_dir() and (each.external_attr >> 16) & 0o170000 in (0, 0o100000):
             changed_s = datetime(*each.date_time).timestamp()
             yield Upload(each.filename, each.file_size, changed_s, partial(archive.open, each))
+        elif not each.is_dir():
+            skip(each.filename)
 
 
-def _of_tar(stream: tarfile.TarFile) -> Iterator[Upload]:
+def _of_tar(stream: tarfile.TarFile, skip: Skip) -> Iterator[Upload]:
     for each in stream:
         if each.isfile():
             yield Upload(each.name, each.size, each.mtime, partial(_content, stream, each))
+        elif not each.isdir():
+            skip(each.name)
 
 
 def _content(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
@@ -159,21 +193,17 @@ def _content(stream: tarfile.TarFile, member: tarfile.TarInfo) -> IO[bytes]:
     return found
 
 
-def _below(folder: str, every: Iterator[Upload]) -> Iterator[Upload]:
-    """Yield files by their names below the folder, which archives often have in them: wp-content/uploads/a.png."""
-    for each in every:
-        parts = [part for part in Path(each.name).parts if part not in ("/", ".")]
-        if ".." in parts:
-            raise DumpError(f"{each.name} would lie outside of the folder: this archive is not loaded")
-        own = Path(folder).name
-        rest = parts[parts.index(own) + 1 :] if own in parts[:-1] else parts
-        yield Upload("/".join(rest), each.size_bytes, each.changed_s, each.open)
+def _parts(name: str) -> list[str]:
+    parts = [part for part in Path(name).parts if part not in ("/", ".")]
+    if ".." in parts:
+        raise DumpError(f"{name} would lie outside of the folder: this archive is not loaded")
+    return parts
 
 
-async def packed(path: Path, folder: str, heard: Callable[[int], None]) -> AsyncIterator[bytes]:
+async def packed(old: OldUploads, heard: Callable[[int], None]) -> AsyncIterator[bytes]:
     """Yield a tar archive of the files, which has nothing but them; ``heard`` learns how much of them has gone."""
     done = 0
-    with uploads(path, folder) as every:
+    with uploads(old) as every:
         for each in every:
             head = tarfile.TarInfo(each.name)
             head.size, head.mtime, head.mode = each.size_bytes, int(each.changed_s), 0o644
