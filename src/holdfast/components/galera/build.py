@@ -269,6 +269,7 @@ def _settings(context: Context, at_start: Mapping[str, str]) -> str:
         group_options=_group_options(context.host),
         ist_port=IST_PORT,
         tls=TLS,
+        one_writer=GaleraOptions.of(context.layer).writers == "one",
         backed_up=store_of(context) is not None,
         sites=bool(context.spec.sites),
         domain=domain_of(context.spec),
