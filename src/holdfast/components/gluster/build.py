@@ -23,6 +23,7 @@ from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
+from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
 # That of a brick is below those that the kernel gives to outgoing connections.
 PORT, BRICK_PORT = 24007, 24010
@@ -65,6 +66,7 @@ OPTIONS = {
     "features.cache-invalidation-timeout": "600",
     "performance.cache-invalidation": "on",
     "performance.md-cache-timeout": "60",
+    "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
     # What a dead host had locked is free after 6 s; by default others wait for it for 40 s.
     "server.keepalive-time": "3",
     "server.keepalive-interval": "1",

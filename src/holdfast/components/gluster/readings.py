@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
 # So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
@@ -48,7 +49,12 @@ def read_folder(output: Output, own: str) -> Reading:
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
         return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
     warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
-    return Reading(State.OK, facts=facts, warnings=warnings)
+    return Reading(State.OK, facts=facts, warnings={**warnings, **_room_warning(answer.get("used_percent", 0))})
+
+
+def _room_warning(used_percent: float) -> Warnings:
+    text = f"its brick takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full: remove something"
+    return {Code.UPLOADS_REFUSED: text} if used_percent >= UPLOADS_REFUSED_PERCENT else {}
 
 
 def _durability_warning(answer: dict[str, Any]) -> Warnings:

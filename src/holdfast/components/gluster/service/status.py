@@ -1,5 +1,6 @@
 """How the folder is on this host."""
 
+import os
 from pathlib import Path
 
 from . import durability, scrubbing
@@ -23,5 +24,11 @@ def status() -> dict[str, object]:
     found: dict[str, object] = {"mounted": True, "copies": bricks, "waiting": waiting, "paused": is_paused()}
     if has_brick():
         found |= {"file_system": durability.file_system(brick), "synchronous": not durability.needs_attribute(brick)}
-        found |= {"scrub": scrubbing.progress()}
+        found |= {"scrub": scrubbing.progress(), "used_percent": used_percent(brick)}
     return found
+
+
+def used_percent(brick: Path) -> float:
+    """Return how full a brick's disk is, as ``storage.reserve`` counts: what only root may use is free."""
+    room = os.statvfs(brick)
+    return 100 * (1 - room.f_bfree / room.f_blocks)
