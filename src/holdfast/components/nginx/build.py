@@ -15,6 +15,7 @@ from holdfast.model.parts import (
     Part,
     Secret,
     Unit,
+    running_unit,
     systemd_drop_in,
     value,
 )
@@ -43,6 +44,9 @@ ACCESS_LOG = LogFileTerms(
     time="at",
     text="{method} {host}{uri} {status} in {seconds} s for {client}",
 )
+LOG_SETTINGS, LOG_UNIT = "/etc/logrotate.d/nginx", "nginx-logrotate"
+# The log is rotated at the first size; all its files together are cut down to the second.
+LOG_FILE_MB, LOGS_MB = 100, 500
 # A reload gives transfers so long, and a stream may be silent for an hour.
 FINISH_S, STREAM_S = 300, 3600
 # What pages are made of: see nginx.conf.
@@ -80,7 +84,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("nftables"),
         # For a reload, which looks for old workers.
         Package("procps"),
-        Package("logrotate"),
+        *_log_rotation(),
         *_certificate(context),
         *_relay_identity(context),
         Directory(FOLDER),
@@ -89,6 +93,17 @@ def build(context: Context) -> tuple[Part, ...]:
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS)),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
+    )
+
+
+def _log_rotation() -> tuple[Part, ...]:
+    """Return what limits the access log: visitors make it grow, on the disk of the database."""
+    words = {"file_mb": LOG_FILE_MB, "log": ACCESS_LOG.path, "settings": LOG_SETTINGS}
+    return (
+        Package("logrotate"),
+        File(LOG_SETTINGS, render(__package__, "logrotate.j2", all_mb=LOGS_MB, user=USER, unit=UNIT, **words)),
+        File(f"/etc/systemd/system/{LOG_UNIT}.service", render(__package__, "logrotate.service.j2", **words)),
+        *running_unit(f"{LOG_UNIT}.timer", render(__package__, "logrotate.timer.j2")),
     )
 
 
