@@ -251,7 +251,7 @@ def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> 
     # Jobs, migrations and `holdfast run` see them, too.
     assert ':"$directory/public/uploads"' in files["/usr/local/lib/holdfast/app-run"].content
     server = files["/etc/app/apache.conf"].content
-    assert f'<Directory "{seen}">\n    AllowOverride None\n' in server
+    assert f'<Directory "{seen}">\n    AllowOverride AuthConfig Limit ' in server
     assert f"m#^{seen}/.*\\.php#i" in server
 
 
@@ -260,11 +260,15 @@ def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> 
     [
         *((name, False) for name in (".env", ".git/config", "sub/.htpasswd", "dump.sql", "dump.SQL.gz", "a.php.bak")),
         *((name, False) for name in ("a.php~", "config.php.1", "debug.log", "x.inc", "composer.json", "id_ed25519")),
+        *((name, False) for name in ("error_log", "a/php_errorlog", "db.sql.tar.gz", "wp-config.txt", "a.PHP")),
+        *((name, True) for name in ("wp-config.php", "download.zip")),
         *((name, True) for name in (".well-known/x", "index.php", "a.css", "data.json", "v1.2/app.js", "feed.xml")),
     ],
 )
 def test_a_php_site_shows_no_file_that_only_happens_to_lie_there(path: str, served: bool) -> None:
-    rules = re.findall(r"=~ m#(.*)#i\">\n    Require all denied", php_files()["/etc/app/apache.conf"].content)
+    rules = re.findall(
+        r"=~ m#(.*)#i\">\n    Satisfy All\n    Require all denied", php_files()["/etc/app/apache.conf"].content
+    )
     assert len(rules) == 2
     hidden = any(re.search(rule, f"/opt/holdfast/app/current/public/{path}", re.IGNORECASE) for rule in rules)
     assert hidden != served
