@@ -85,7 +85,7 @@ async def look(
         members = _those(design, host, only)
         parts = [to_look(part, values) for member in members for part in design.parts[member] if is_on_servers(part)]
         # Others' services matter before anything is changed; afterwards what runs is ours.
-        wanted = {"wanted": claims(design, host)} if only is None else {}
+        wanted = {"wanted": claims(design, host)} if only is None else {"partial": True}
         answer = await agent.ask(wire, "look", {"parts": parts} | wanted)
         return HostState(answer["states"], answer["extra"], answer["ledger"], tuple(answer["foreign"]))
 

@@ -65,7 +65,7 @@ async def with_root_causes(
     async def one(host: str, wire: Wire) -> tuple[Data, Data]:
         own = [member for member in design.on(host) if member in sick]
         parts = [to_look(part, known) for member in own for part in _telling(design, member)]
-        found = await agent.ask(wire, "look", {"parts": parts}) if parts else {}
+        found = await agent.ask(wire, "look", {"parts": parts, "partial": True}) if parts else {}
         return found, await agent.ask(wire, "evidence", request(design, own, host, frozenset(fleet.wires)))
 
     answers, _ = await each_host(fleet, one)

@@ -36,6 +36,7 @@ def answer(request: Data) -> Data:
     """Return the state of every part, files of the ledger that no part names, and the ledger itself.
 
     ``wanted``, when it is there: units and ports that may be taken by somebody else (`foreign`).
+    ``partial``: the parts are not all of this host's, so other files are not looked at.
     """
     ledger, parts = read_ledger(), request["parts"]
     of: dict[str, list[Data]] = {}
@@ -53,7 +54,8 @@ def answer(request: Data) -> Data:
         wanted |= {str(path) for part in own for path in paths_of(part["name"])}
         certificates = look_certificates(own)
         facts["reissued"] = {part["name"] for part in own if certificates[part["key"]]}
-        extra = {path: files.digest_of(Path(path)) for path in ledger["files"] if path not in wanted}
+        unnamed = () if request.get("partial") else (path for path in ledger["files"] if path not in wanted)
+        extra = {path: files.digest_of(Path(path)) for path in unnamed}
         still = [part for kind, each in of.items() if kind != "unit" for part in each]
         states = certificates | {part["key"]: looked(part, facts) for part in still}
         facts |= units.result()
