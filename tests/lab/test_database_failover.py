@@ -169,7 +169,9 @@ def test_a_power_cut_that_outlasts_the_promise_loses_nothing(database: Database,
     cluster = database.cluster
     cluster.file.write_text(cluster.spec.replace("rto: 30s", "rto: 10s"))
     try:
-        assert missed(played(cluster, measured, "cold-start", expect=BROKEN)) == [LATE]
+        record = played(cluster, measured, "cold-start", expect=BROKEN)
+        note(measured, record)
+        assert missed(record) == [LATE]
     finally:
         cluster.file.write_text(cluster.spec)
 
@@ -178,6 +180,7 @@ def test_the_leader_and_its_standby_die_at_once_and_nothing_is_lost(database: Da
     """The standby is back at once. The leader's host stays off for longer than the promised time."""
     waits = SETUPS[database.engine].waits_for_all
     record = played(database.cluster, measured, "leader-and-standby", expect=BROKEN if waits else 0)
+    note(measured, record)
     assert missed(record) == ([LATE] if waits else [])
 
 
