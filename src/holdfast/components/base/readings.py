@@ -49,8 +49,10 @@ def _disks(facts: dict[str, str]) -> list[tuple[str, int, int, int]]:
 
 
 def _is_full(disk: tuple[str, int, int, int]) -> bool:
-    _, space, inodes, left_mb = disk
-    return inodes >= 99 or (space >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
+    mount, space, inodes, left_mb = disk
+    is_full = inodes >= 99 or (space >= DISK_NEARLY_FULL_PERCENT and left_mb < DISK_FULL_MB)
+    # No engine needs /boot, and the patch that removes old kernels needs a healthy host.
+    return is_full and mount != "/boot"
 
 
 def _disk_in_words(disk: tuple[str, int, int, int]) -> str:
