@@ -57,6 +57,9 @@ class FakeHypervisor:
     def slow_disk(self, host: str) -> Injection:
         return paper("slow_disk", host)
 
+    def hang_disk(self, host: str) -> Injection:
+        return paper("hang_disk", host)
+
 
 def paper(*argv: str) -> Injection:
     return Injection(

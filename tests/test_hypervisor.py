@@ -165,7 +165,7 @@ def test_limits_are_taken_off_all_devices_that_ever_had_one(tmp_path: Path, monk
     number = "7:1"
 
     def run(argv: Sequence[str]) -> str:
-        limit, *numbers = argv[argv.index("holdfast-lab") + 1 :]
+        limit, _, *numbers = argv[argv.index("holdfast-lab") + 1 :]
         limits.update(dict.fromkeys(numbers, limit))
         return ""
 

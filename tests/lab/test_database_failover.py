@@ -85,12 +85,18 @@ DRILLS = (
     "leader-standby-cut",
     "lossy-leader",
     "machine-cpu",
-    "machine-disk-full",
     "machine-slow-disk",
     "router-dead",
     "site-loss",
     "slow-leader",
 )
+# Seconds without a write. A disk is given 8 s before it counts as hanging.
+DISK_DRILLS = {
+    "leader-disk-full": 10.0,
+    "replica-disk-full": 10.0,
+    "leader-disk-hang": 30.0,
+    "replica-disk-hang": 15.0,
+}
 
 
 @pytest.fixture(scope="module")
@@ -162,6 +168,15 @@ def test_after_a_power_cut_the_newest_data_start_the_cluster(
 @pytest.mark.parametrize("drill", DRILLS)
 def test_a_drill_is_kept(database: Database, measured: Measured, drill: str) -> None:
     note(measured, played(database.cluster, measured, drill))
+
+
+@pytest.mark.parametrize(("drill", "bound_s"), DISK_DRILLS.items())
+def test_a_sick_disk_stops_nobody_else(database: Database, measured: Measured, drill: str, bound_s: float) -> None:
+    """A drill is kept only if the cluster is healthy again by itself."""
+    record = played(database.cluster, measured, drill)
+    gap_s = note(measured, record)
+    with measured.in_time():
+        assert gap_s < bound_s
 
 
 def test_a_power_cut_that_outlasts_the_promise_loses_nothing(database: Database, measured: Measured) -> None:

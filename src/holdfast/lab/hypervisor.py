@@ -83,6 +83,14 @@ class LabHypervisor:
             module_argv("slow_disk", "slow", name, host), module_argv("slow_disk", "free", name, host), shown
         )
 
+    def hang_disk(self, host: str) -> Injection:
+        """Let every write to a machine's disk wait; reading is as quick as before."""
+        machine_of(self.plan, host)
+        hang, free, hangs = (
+            module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
+        )
+        return _injection(hang, free, Evidence(hangs, _said("yes", f"no write reaches the disk of {host}")))
+
 
 def _injection(inject: tuple[str, ...], heal: tuple[str, ...], shown: Evidence) -> Injection:
     return Injection(HYPERVISOR, (inject,), (heal,), (shown,))

@@ -1,7 +1,7 @@
 """Disks of machines made slow and quick again: `python -m holdfast.lab.slow_disk VERB LAB HOST`.
 
 ``slow``, ``free``, or ``show``, which prints the limit in force (writes a second, 0 for none) and how long a small
-write took until it was on the disk (s).
+write took until it was on the disk (s). ``hang`` lets no write through; ``hangs`` prints "yes" while that holds.
 
 The limit is the block layer's, for the loop device as a whole and whoever writes: one of the machine's own control
 group would let pass what the file system's journal writes, and that is what a sync waits for.
@@ -26,15 +26,16 @@ mount -t cgroup -o blkio blkio /sys/fs/cgroup
 cd /sys/fs/cgroup
 test -f blkio.throttle.write_iops_device
 """
-# Arguments: the limit (0: none), then numbers of devices ("7:1").
+# Arguments: the limits of writes and of bytes a second (0: none), then numbers of devices ("7:1").
 LIMIT = f"""{MOUNT}
-limit=$1
-shift
+writes=$1 bytes=$2
+shift 2
 for number; do
-  echo "$number $limit" >blkio.throttle.write_iops_device
+  echo "$number $writes" >blkio.throttle.write_iops_device
+  echo "$number $bytes" >blkio.throttle.write_bps_device
 done
 """
-LIST = f"{MOUNT}cat blkio.throttle.write_iops_device"
+LIST, LIST_HANGING = (f"{MOUNT}cat blkio.throttle.write_{each}_device" for each in ("iops", "bps"))
 # Runs in the machine.
 WRITE = """
 dd if=/dev/zero of=/var/lib/holdfast-drill.slow bs=4096 count=1 oflag=dsync status=none
@@ -50,21 +51,22 @@ def obstacle() -> str:
     return "" if tried.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
 
 
-def slow(lab: str, host: str) -> None:
-    """Make the disk of a running machine slow. Raises LabError."""
+def slow(lab: str, host: str, *, hang: bool = False) -> None:
+    """Make the disk of a running machine slow, or let it ``hang``. Raises LabError."""
     number = disk.device(directory(lab, host))
     if not number:
         raise LabError(f"the disk of {host} is not in use")
     # Noted first: what is not noted would not be undone.
     (directory(lab, host) / NOTE).write_text("\n".join(sorted({*_noted(lab, host), number})))
-    _limit(WRITES_PER_S, [number])
+    # At a byte a second, a block takes over an hour.
+    _limit([number], *((0, 1) if hang else (WRITES_PER_S, 0)))
 
 
 def free(lab: str, host: str) -> bool:
     """Take off all limits that were set for a machine; return whether there were any. Raises LabError."""
     numbers = _noted(lab, host)
     if numbers:
-        _limit(0, numbers)
+        _limit(numbers, 0, 0)
         (directory(lab, host) / NOTE).unlink(missing_ok=True)
     return bool(numbers)
 
@@ -90,8 +92,8 @@ def _noted(lab: str, host: str) -> list[str]:
     return note.read_text().split() if note.exists() else []
 
 
-def _limit(writes_per_s: int, numbers: Sequence[str]) -> None:
-    run([*PRIVATE_MOUNTS, "sh", "-c", LIMIT, "holdfast-lab", str(writes_per_s), *numbers])
+def _limit(numbers: Sequence[str], writes_per_s: int, bytes_per_s: int) -> None:
+    run([*PRIVATE_MOUNTS, "sh", "-c", LIMIT, "holdfast-lab", str(writes_per_s), str(bytes_per_s), *numbers])
 
 
 def main(arguments: Sequence[str]) -> str:
@@ -101,7 +103,13 @@ def main(arguments: Sequence[str]) -> str:
         return ""
     if verb == "show":
         return show(lab, host)
-    (slow if verb == "slow" else free)(lab, host)
+    if verb == "hangs":
+        limited = run([*PRIVATE_MOUNTS, "sh", "-c", LIST_HANGING]).split()
+        return "yes" if disk.device(directory(lab, host)) in limited else "no"
+    if verb == "free":
+        free(lab, host)
+    else:
+        slow(lab, host, hang=verb == "hang")
     return ""
 
 

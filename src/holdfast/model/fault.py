@@ -86,6 +86,9 @@ class Hypervisor(Protocol):
     def slow_disk(self, host: str) -> Injection:
         """Let few writes a second reach a host's disk."""
 
+    def hang_disk(self, host: str) -> Injection:
+        """Let no write reach a host's disk; all of them wait, and end when it is healed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Fault:

@@ -66,8 +66,9 @@ def _has_processes(design: Design, member: Member, unit: str) -> bool:
 
 def _short(component: str, unit: str, units: Iterable[str]) -> str:
     stem = unit.removesuffix(".service")
-    # The service that comes with a second site renames no fault.
-    if [each for each in units if not each.endswith("-site.service")] in ([unit], []) or stem == component:
+    # Services that come with a second site, or a second host, rename no fault.
+    main = [each for each in units if not each.endswith(("-site.service", "-guard.service"))]
+    if main in ([unit], []) or stem == component:
         return component
     return stem if stem.startswith(f"{component}-") else f"{component}-{stem}"
 

@@ -20,14 +20,19 @@ while True:
     pass
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-_FILL_SPARE_BYTES = 1024 * 1024
-# Arguments: the file, and how many bytes stay free.
+# Services free a little now and then.
+_FULL_BYTES = 4 * 1024 * 1024
+# In ever smaller steps, to the last block that root may have.
 _FILL = """
 import os, sys
-path, spare = sys.argv[1], int(sys.argv[2])
-state = os.statvfs(os.path.dirname(path))
-with open(path, "wb") as file:
-    os.posix_fallocate(file.fileno(), 0, max(1, state.f_bavail * state.f_frsize - spare))
+with open(sys.argv[1], "wb") as file:
+    size, step = 0, 2**40
+    while step >= 4096:
+        try:
+            os.posix_fallocate(file.fileno(), size, step)
+            size += step
+        except OSError:
+            step //= 2
 """
 # A name that nobody has: asking for it sends packets, answered or not.
 _ASK_AND_LIST = """
@@ -225,11 +230,12 @@ def _exhausted() -> tuple[Fault, ...]:
         ),
         Fault(
             "machine-disk-full",
-            "fill the disk of {hosts} but for 1 MiB",
+            "fill the disk of {hosts} to the last byte",
             "leader",
             _SERVES,
             "the disk of {hosts} is full",
             _fill,
+            hold_s=35.0,
             needs=("full_disk",),
         ),
         _underneath(
@@ -239,6 +245,14 @@ def _exhausted() -> tuple[Fault, ...]:
             "slow_disk",
             lambda hypervisor, targets: tuple(hypervisor.slow_disk(host) for host in targets.hosts),
             promise=_UNNOTICED,
+        ),
+        _underneath(
+            "machine-disk-hang",
+            "let every write to the disk of {hosts} hang",
+            "the disk of {hosts} takes no write, and reports no error",
+            "slow_disk",
+            lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
+            hold_s=45.0,
         ),
     )
 
@@ -260,7 +274,7 @@ def read_cpu_time(output: Output) -> str:
 
 
 def _fill(targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
-    inject = python(_FILL, _FILL_PATH, str(_FILL_SPARE_BYTES))
+    inject = python(_FILL, _FILL_PATH)
     shown = Evidence(("df", "--block-size=1", "--output=avail", _FILL_PATH), read_space)
     return tuple(Injection(host, (inject,), (("rm", "--force", _FILL_PATH),), (shown,)) for host in targets.hosts)
 
@@ -270,4 +284,4 @@ def read_space(output: Output) -> str:
     if output.exit_code:
         return ""
     left_bytes = int(output.stdout.split()[-1])
-    return f"{left_bytes // 1024} KiB of the disk are left" if left_bytes <= 4 * _FILL_SPARE_BYTES else ""
+    return f"{left_bytes // 1024} KiB of the disk are left" if left_bytes <= _FULL_BYTES else ""

@@ -54,7 +54,6 @@ SCENARIOS = (
         "cut the power of the cache's primary",
         (PlannedFault("machine-power-off", "cache_primary"),),
         promise="a replica takes over; what was lost of the cache stays within its declared bound",
-        fast=True,
     ),
     Scenario(
         "cache-primary-isolated",
@@ -155,6 +154,35 @@ SCENARIOS = (
         (PlannedFault("machine-slow-disk", "dcs_leader"),),
         codes=("D4",),
         promise="clients notice nothing but slowness, and no lease ends",
+    ),
+    Scenario(
+        "leader-disk-full",
+        "fill the leader's disk to the last byte",
+        (PlannedFault("machine-disk-full", "leader"),),
+        codes=("D1",),
+        promise="another member takes the writes; this one follows again when there is room",
+        fast=True,
+    ),
+    Scenario(
+        "replica-disk-full",
+        "fill the disk of a replica to the last byte",
+        (PlannedFault("machine-disk-full", "sync_standby"),),
+        codes=("D1",),
+        promise="the others go on without it; it follows again when there is room",
+        fast=True,
+        stays=True,
+    ),
+    Scenario(
+        "leader-disk-hang",
+        "let every write to the leader's disk hang",
+        (PlannedFault("machine-disk-hang", "leader"),),
+    ),
+    Scenario(
+        "replica-disk-hang",
+        "let every write to the disk of a replica hang",
+        (PlannedFault("machine-disk-hang", "sync_standby"),),
+        promise="the others go on without it; it follows again when its disk is back",
+        stays=True,
     ),
     Scenario(
         "dcs-pair-cut",
