@@ -46,7 +46,7 @@ from holdfast.model.terms import ArchiveTerms, DcsTerms
 PACKAGE = "postgres_tool"
 MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions"),
-    *("bootstrap", "configtest", "dynamic_config", "maintenance", "roles", "start", "switchover"),
+    *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
 )
 SCRIPTS = ("check", "login", "rewind", "promoted")
@@ -93,6 +93,7 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         Unit(names.unit, verify=_verification(context)),
         *site_parts(context, scripts, _archive(context)),
+        *_guard(context, scripts),
         *_maintenance(context),
         *_steps(context),
     )
@@ -163,6 +164,14 @@ def _facts(context: Context) -> dict[str, object]:
         "prefix": f"{NAMESPACE}{names.scope}/",
         "archive": getattr(_archive(context), "restore", ""),
     }
+
+
+def _guard(context: Context, programs: tuple[Part, ...]) -> tuple[Part, ...]:
+    """Return the service that runs `service/guard.py`, where another member could take over."""
+    names = own_names(context)
+    words = {"layer": context.layer.name, "command": names.program("guard"), "digest": digest(programs)}
+    service = render(__package__, "guard.service.j2", **words)
+    return running_unit(names.guard, service) if context.peers[1:] else ()
 
 
 def _maintenance(context: Context) -> tuple[Part, ...]:

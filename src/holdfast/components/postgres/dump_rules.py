@@ -37,9 +37,11 @@ _LEFT_OUT = {
     "ALTER SUBSCRIPTION": "subscriptions to other servers",
 }
 _SILENT = {
-    "BEGIN", "COMMIT", "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
+    "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
+# All is loaded in one transaction, which no dump may end.
+_OF_TRANSACTION = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # PostgreSQL 18 can have them in its dumps. They are recreated when all is loaded.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
 _OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _PART + rb")\s*$", re.IGNORECASE)
@@ -93,7 +95,7 @@ class Translation:
 
     def _kept(self, statement: Statement) -> Statement | None:
         text, words = statement.text, first_words(statement.text)
-        if _STATISTICS.match(text) or words in _SILENT or words.partition(" ")[0] in ("COMMIT", "BEGIN"):
+        if _STATISTICS.match(text) or words in _SILENT or words.partition(" ")[0] in _OF_TRANSACTION:
             return None
         if words in _LEFT_OUT or words.partition(" ")[0] in _LEFT_OUT:
             self.contents.note("left out", _LEFT_OUT.get(words) or _LEFT_OUT[words.partition(" ")[0]])

@@ -81,6 +81,11 @@ class Names:
         return f"/var/run/postgresql/.s.PGSQL.{self.port}"
 
     @property
+    def guard(self) -> str:
+        """The unit that makes its leader step down when the disk is full or stalled."""
+        return f"{self.runtime}-guard.service"
+
+    @property
     def patronictl(self) -> str:
         """How operators call it for this cluster, as root on one of its hosts."""
         return "patronictl" if self.folder == CONFIGURATION else f"patronictl -c {self.config}"

@@ -25,7 +25,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
     script = render(__package__, "probe.sh.j2", names=names)
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
     read = partial(read_postgres, patronictl=names.patronictl)
-    return (Probe("postgres", argv, read, units=(names.unit,)),)
+    return (Probe("postgres", argv, read, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
 
 
 def watches(context: Context) -> tuple[Watch, ...]:

@@ -6,6 +6,7 @@
 3. Writes VARIABLE=hosts with a dcs member first that answers, because a starting Patroni asks only the first one.
 4. Waits during a restore, so that no member starts with the data that is being replaced.
 5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
+6. First of all, waits while the disk is full: a rewind would fail there, and Patroni would delete the data for that.
 """
 
 import json
@@ -18,7 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.host import files, peers
+from holdfast.host import disks, files, peers
 from holdfast.host.dcs import DcsError
 from holdfast.host.waiting import holds_within, polls
 
@@ -102,7 +103,10 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
 
 def main(path: str, variable: str, *endpoints: str) -> None:
     """Prepare the start of Patroni."""
-    facts, until = read_facts(path), time.monotonic() + TIMEOUT_S
+    facts = read_facts(path)
+    if not holds_within(lambda: not disks.lacks_room(Path(facts.data)), TIMEOUT_S, 1.0):
+        sys.exit(f"not starting yet: {disks.lacks_room(Path(facts.data))}")
+    until = time.monotonic() + TIMEOUT_S
     remove_stale_pid_file(Path(facts.data))
     disable_interrupted_rewind(Path(facts.data))
     first = first_that_answers(endpoints, peers.credentials(f"{facts.tls}/dcs"))

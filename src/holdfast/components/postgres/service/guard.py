@@ -1,0 +1,101 @@
+"""Make a leader step down whose disk is full or stalled: postgres-tool guard FACTS
+
+Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this stops Patroni,
+which releases the key; systemd starts it again, and `start.py` waits for room. A replica is left alone: commits do
+not wait for one that is stuck.
+"""
+
+import os
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from holdfast.host import commands
+from holdfast.host.dcs import DcsError
+from holdfast.host.disks import DiskMonitor, lacks_room
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, holds_within, polls
+
+from .dcs import Dcs
+from .facts import Facts, read_facts
+from .patroni_api import Api, Json, leader_of
+from .postmaster import PID_LINE, pid_file_number, pidfd
+
+POLL_S, RETRY_S = 0.5, 2.0
+# A clean shutdown spares it a rewind. One that takes longer waits for the disk.
+SHUTDOWN_S = 2.0
+# The key in the dcs that says when a leader last stepped down for a stalled disk (Unix time).
+STEPPED_DOWN = "stepped-down"
+# If the next leader stalls as well, the load is the cause, and another failover would not help.
+STALL_AGAIN_S = 300.0
+
+
+def obstacle(cluster: Json) -> str:
+    """Say why nobody could take over from the leader, or "". ``cluster``: what Patroni's API says of it."""
+    if cluster.get("pause"):
+        return "automatic failover is paused"
+    members: Sequence[Json] = cluster["members"]
+    return "" if any(each["state"] == "streaming" for each in members) else "no replica could take over"
+
+
+def claim_stall(dcs: Dcs) -> str:
+    """Note in the dcs that the leader steps down for a stall; say why it may not, or "".
+
+    The write also shows that the disks of a majority do not stall with this one.
+    """
+    try:
+        last = dcs.texts(STEPPED_DOWN).get(STEPPED_DOWN, "")
+        if abs(time.time() - float(last or 0)) < STALL_AGAIN_S:
+            return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
+        dcs.change({STEPPED_DOWN: str(time.time())})
+    except DcsError as error:
+        return str(error)
+    return ""
+
+
+def step_down(facts: Facts) -> None:
+    """Have Patroni shut down, and kill the postmaster if that does not end in time."""
+    data, postmaster = Path(facts.data), None
+    with suppress(OSError, ValueError, IndexError, Failed):
+        postmaster = pidfd(pid_file_number(data, PID_LINE), data)
+    patroni = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
+    if patroni.strip().isdigit() and int(patroni):
+        with suppress(ProcessLookupError):
+            os.kill(int(patroni), signal.SIGTERM)
+    if postmaster is not None:
+        if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
+            with suppress(ProcessLookupError):
+                signal.pidfd_send_signal(postmaster, signal.SIGKILL)
+        os.close(postmaster)
+
+
+def react(facts: Facts, fault: str) -> str:
+    """Step down if this member leads and may; return what is to be said, "" on a replica."""
+    cluster = Api(facts.url, facts.tls).try_to_ask("/cluster")
+    if leader_of(cluster.get("members", ())) != facts.name:
+        return ""
+    if why := obstacle(cluster) or ("" if lacks_room(Path(facts.data)) else claim_stall(Dcs(facts))):
+        return f"the leader's disk is full or stalled, but it stays: {why}"
+    step_down(facts)
+    return f"the leader has stepped down: {fault}"
+
+
+def main(facts: Facts) -> None:
+    """Watch the disk until systemd stops this daemon."""
+    disk, said, next_s = DiskMonitor(Path(facts.data)), "", 0.0
+    disk.start()
+    for _ in polls(FOREVER, POLL_S):
+        disk.tick(time.monotonic())
+        if not (fault := disk.fault()):
+            said = ""
+        elif time.monotonic() >= next_s:
+            if (words := react(facts, fault)) not in ("", said):
+                print(said := words, flush=True)
+            next_s = time.monotonic() + RETRY_S
+
+
+if __name__ == "__main__":
+    main(read_facts(sys.argv[1]))
