@@ -8,7 +8,7 @@ from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import BEHIND, NOT_READY, SITE, TERM, WRITING, Term
-from holdfast.model.warnings import Code, by_code
+from holdfast.model.warnings import GRAVE, Code, by_code
 
 HEALTHY = "healthy"
 DEGRADED = "degraded"
@@ -87,7 +87,7 @@ def judge(design: Design, readings: Mapping[Member, Reading]) -> Status:
     )
     vital = {each: reading for each, reading in whole.items() if design.components[each.component].vital}
     health = UNSAFE if violations else _health(design, vital)
-    well = all(reading.state is State.OK for reading in whole.values())
+    well = all(reading.state is State.OK and GRAVE.isdisjoint(reading.warnings) for reading in whole.values())
     return Status(
         cluster=design.spec.name,
         digest=design.digest,
@@ -171,6 +171,8 @@ def what_is_wrong(status: Status | None) -> str:
         for member, reading in status.members
         if reading.state is not State.OK
     ]
+    warnings = ((member, each) for member, reading in status.members for each in reading.warnings.items())
+    sick += [f"{member.name}: {text}" for member, (code, text) in warnings if code in GRAVE]
     more = f" and {len(sick) - 2} more" if len(sick) > 2 else ""
     return "; ".join([*status.violations, *sick[:2]]) + more or status.health
 

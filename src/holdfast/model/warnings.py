@@ -34,6 +34,8 @@ class Code(Enum):
 
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
 
+    TABLE_NOT_REPLICATED = "a table has a storage engine whose rows reach neither the other servers nor the backups"
+    TABLE_WITHOUT_KEY = "a table has no primary key, so a large change of it stops all writes"
     CACHE_NEARLY_FULL = "a cache that evicts nothing is about to refuse writes"
     CACHE_EVICTED_QUEUE = "a cache that holds a job queue has evicted keys"
 
@@ -52,10 +54,23 @@ class Code(Enum):
     BACKUP_FAILED = "the last attempt to make a backup failed"
     BACKUP_OVERDUE = "the newest backup is too old"
     BACKUP_TIMER_STALLED = "the program that makes backups has not run for too long"
+    BACKUP_SHRUNK = "the newest backup of an application has far fewer files than one before"
     ARCHIVING_FAILING = "a repository is not receiving the database's WAL or binlog"
     RESTORE_TEST_FAILED = "a backup failed its restore test"
     DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"
 
+
+# Those of data at risk. Their member serves, so they hold up no gate; but the cluster is not called healthy.
+GRAVE = frozenset(
+    {
+        Code.ARCHIVING_FAILING,
+        Code.BACKUP_FAILED,
+        Code.BACKUP_OVERDUE,
+        Code.BACKUP_TIMER_STALLED,
+        Code.RESTORE_TEST_FAILED,
+        Code.TABLE_NOT_REPLICATED,
+    }
+)
 
 # One warning: its code, and a sentence for a person.
 Warned = tuple[Code, str]
