@@ -55,6 +55,7 @@ def held(talk: Talk[Any], answers: dict[bytes, Answer]) -> tuple[list[str], Any]
 
 HEAD = b"-- MySQL dump 10.13\n/*!40101 SET NAMES utf8mb4 */;\n"
 END = b"-- Dump completed on 2026-12-24\n"
+OLD_CLEANED = "DROP DATABASE IF EXISTS `app-replaced`"
 CLEANED = "DROP DATABASE IF EXISTS `app-import`"
 
 
@@ -157,12 +158,12 @@ def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
     )
     text += b"CREATE VIEW `v` AS SELECT 1;\n" + END
     asked, in_place = held(mysql.load(pieces(text), "app", replace=True), {})
-    assert asked[:3] == [CLEANED, "CREATE DATABASE `app-import`", "USE `app-import`"]
+    assert asked[:4] == [CLEANED, OLD_CLEANED, "CREATE DATABASE `app-import`", "USE `app-import`"]
     assert "START TRANSACTION; INSERT INTO a VALUES (1); INSERT INTO a VALUES (2); COMMIT" in asked
     asked, _ = held(in_place, {b"SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <>": (("a",),)})
-    order = [asked.index(each) for each in ("DROP TABLE `app`.`a`", "RENAME TABLE `app-import`.`a` TO `app`.`a`")]
-    assert order == sorted(order)
-    assert asked[-4:] == ["USE `app`", "SET a = 1", "CREATE VIEW `v` AS SELECT 1", CLEANED]
+    assert "RENAME TABLE `app`.`a` TO `app-replaced`.`a`, `app-import`.`a` TO `app`.`a`" in asked
+    assert not [each for each in asked if each.startswith("DROP TABLE")]
+    assert asked[-5:] == ["USE `app`", "SET a = 1", "CREATE VIEW `v` AS SELECT 1", CLEANED, OLD_CLEANED]
 
 
 # PostgreSQL

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.galera.service import facts, force, reload, status, switchover
+from holdfast.components.galera.service import facts, force, guard, reload, status, switchover
 from holdfast.components.galera.service.decision import BUSY, READY, RUNS
 from holdfast.components.galera.service.session import Disconnected, NotRunning, Session, SqlError
 from holdfast.components.galera.service.state import MemberState, Restore, Seeding, sparse
@@ -119,7 +119,8 @@ def killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(status, "kill_server", lambda pid, why: found.append(f"{pid}: {why}"))
     monkeypatch.setattr(status, "ALONE_S", -1.0)
     monkeypatch.setattr(status, "DATA", tmp_path)
-    for name in ("RECEIVED", "PID_FILE", "ARCHIVED"):
+    monkeypatch.setattr(guard, "PID_FILE", tmp_path / "PID_FILE")
+    for name in ("RECEIVED", "ARCHIVED"):
         monkeypatch.setattr(status, name, tmp_path / name)
     return found
 

@@ -25,6 +25,7 @@ from holdfast.design.load import load, release_of
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.parts import Effect
 from holdfast.model.spec import Source, Spec
+from holdfast.model.sql import SqlTerms
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -111,6 +112,9 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
         say("nothing to change: every host runs this release")
         return
     show(plan_lines(plan, diffs=False))
+    migrates = any(each.key.startswith("once:") for each in plan.changes)
+    if stall := migrates and asyncio.run(_migration_stall(cluster, layer)):
+        say(stall)
     spec = cluster.design.spec
     whose = f"{layer} in cluster {spec.name}" if len(spec.sources) > 1 else f"cluster {spec.name}"
     confirm(f"Put release {line[-1][:12]} of {whose} live?", yes)
@@ -128,6 +132,19 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
             raise typer.Exit(Exit.ERROR) from None
     releases.drop_others()
     say("released. Next: holdfast status")
+
+
+async def _migration_stall(cluster: Cluster, layer: str) -> str:
+    """Say how long a migration of an application would stop all writes; "" where its database stops none."""
+    design = cluster.design
+    for binding in design.contexts[design.of(design.serving(layer))[0]].bound(SqlTerms)[:1]:
+        if ask := design.components[binding.server.component].diagnostics.migration_stall:
+            probe = ask(binding.need.account)
+            async with cluster.connected() as fleet:
+                return probe.read(
+                    await fleet.wires[binding.host.name].run(probe.argv, timeout_s=probe.timeout_s)
+                ).reason
+    return ""
 
 
 def _refuse_more_than_release(cluster: Cluster, layer: str, plan: Plan) -> None:

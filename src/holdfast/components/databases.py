@@ -20,9 +20,13 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) 
         which = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(each, what=which + each.what) for each in found)
 
+    def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
+        given = guarantees(spec, layer)
+        return (*own.check(spec, layer), *_too_slow(spec, given), *_unguarded(spec, layer, given))
+
     return replace(
         own,
-        check=lambda spec, layer: (*own.check(spec, layer), *_too_slow(spec, guarantees(spec, layer))),
+        check=check,
         weaknesses=weaknesses,
         notes=lambda spec, layer: _notes(spec, guarantees(spec, layer)),
         guarantees=guarantees,
@@ -34,6 +38,15 @@ def _too_slow(spec: Spec, given: Guarantees) -> Iterator[Problem]:
     if len(given.copies) > 1 and promised_s < takes_s:
         message = f"rto is {promised_s:g} s, but writes stop for up to {takes_s:g} s when the leader's host dies"
         yield Problem(("promises", "rto"), message, f"promise {takes_s:g}s or more{given.sooner}")
+
+
+def _unguarded(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:
+    """Yield the limits that applications set for their migrations, where nothing would keep them."""
+    for layer in spec.of_kind("app") if Feature.MIGRATION_GUARD in given.lacks else ():
+        uses = getattr(layer.options, "database", "") in ("", database.name)
+        if uses and "longest_lock" in layer.options.model_fields_set:
+            message = f"longest_lock has no effect. {given.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
+            yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
 
 
 def _weaknesses(spec: Spec, given: Guarantees) -> Iterator[Finding]:

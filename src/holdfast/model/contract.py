@@ -167,10 +167,12 @@ class Diagnostics:
     """What explains an outage or a slow cluster: `holdfast diagnose`, `holdfast load`.
 
     ``symptoms``: what lines of its journal mean. ``activity(context, seconds)``: what its sessions are busy with.
+    ``migration_stall(database)``: of an engine whose schema changes stop all writes; its reason says for how long.
     """
 
     symptoms: tuple[Symptom, ...] = ()
     activity: Callable[[Context, float], ActivityProbe] | None = None
+    migration_stall: Callable[[str], Probe] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from holdfast.components.galera.archive import back_up, inventory, open_copy, pr
 from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
+from holdfast.components.galera.migrations import migration_stall
 from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
 from holdfast.components.galera.recovery import restore, search
 from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
@@ -35,5 +36,5 @@ component = Component(
     ),
     recovery=Recovery(search=search, restore=restore),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),
-    diagnostics=Diagnostics(symptoms=SYMPTOMS, activity=activity),
+    diagnostics=Diagnostics(symptoms=SYMPTOMS, activity=activity, migration_stall=migration_stall),
 )

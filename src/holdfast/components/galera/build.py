@@ -252,7 +252,7 @@ def _facts(context: Context) -> str:
         "store": store.program if store else "",
         "places": store.places if store else (),
         "schedule": options.schedule,
-        "questions": {literal(name): literal(each) for name, each in options.check.items()},
+        "questions": {name: literal(each) for name, each in options.check.items() if name in accounts(context)},
     }
     return json.dumps(facts, indent=2) + "\n"
 

@@ -6,8 +6,8 @@ would stay when it ends too early.
 
 from collections.abc import Iterable, Mapping
 
-from holdfast.components.galera.dump_rules import CODE, Translation, words
-from holdfast.components.galera.names import beside
+from holdfast.components.galera.dump_rules import CODE, Translation, default_of, words
+from holdfast.components.galera.names import beside, replaced
 from holdfast.model.dump import Ask, Contents, Dumps, Statement, Talk, batched
 
 # What the dump has set ends where its rows are in; nothing of ours depends on it.
@@ -56,31 +56,44 @@ def count(database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]
 
 
 def clean(database: str) -> Talk[None]:
-    """Remove the database beside."""
-    yield _ask(f"DROP DATABASE IF EXISTS {_name(beside(database))}")
+    """Remove the databases beside. The application's own has all old tables or all new ones, at every moment."""
+    for each in (beside(database), replaced(database)):
+        yield _ask(f"DROP DATABASE IF EXISTS {_name(each)}")
 
 
 def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
     """Load a dump beside; return what puts it into the place of all that is there."""
-    aside, code = beside(database), list[Statement]()
+    aside, code, translation = beside(database), list[Statement](), Translation(counts=False)
     yield from clean(database)
     yield _ask(f"CREATE DATABASE {_name(aside)}")
     yield _ask(f"USE {_name(aside)}")
-    for batch in batched(Translation(counts=False).steps(pieces), b"START TRANSACTION", b"COMMIT"):
+    for batch in batched(translation.steps(pieces), b"START TRANSACTION", b"COMMIT"):
         verb, what = words(batch.text)
         if verb == "SET" or what in CODE:
             code.append(batch)
         yield Ask(batch.text, batch.line, may_fail=verb == "SET")
-    return _put_in_place(aside, database, code, replace)
+    return _put_in_place(database, translation.collation, code, replace)
 
 
-def _put_in_place(aside: str, database: str, code: Iterable[Statement], replace: bool) -> Talk[tuple[str, ...]]:
+def _put_in_place(database: str, collation: str, code: Iterable[Statement], replace: bool) -> Talk[tuple[str, ...]]:
+    aside, old = beside(database), replaced(database)
     yield Ask(_OWN_SETTINGS)
     # A table with a trigger cannot be moved.
     yield from _drop(aside, "TRIGGER")
+    moves = yield from _moves(aside, database)
     if replace:
-        yield from _drop(database, *_THINGS)
-    yield from _move(aside, database)
+        yield _ask(f"CREATE DATABASE {_name(old)}")
+        moves = (*(yield from _moves(database, old)), *moves)
+        # Views too: one may have the name of a new table.
+        yield from _drop(database, "TRIGGER", "VIEW")
+    # One statement, which a crash leaves done or undone.
+    yield _ask(f"RENAME TABLE {', '.join(moves)}")
+    if replace:
+        yield from _drop(database, "EVENT", "PROCEDURE", "FUNCTION")
+    if collation:
+        # Routines and later tables take it from here, and cannot be compared with columns of another one.
+        yield _ask(f"ALTER DATABASE {_name(database)} COLLATE {collation}")
+        yield Ask(f"SET character_set_collations = '{default_of(collation)}'".encode(), may_fail=True)
     yield _ask(f"USE {_name(database)}")
     # All this has been run before, beside: it is known to work.
     for each in code:
@@ -89,11 +102,9 @@ def _put_in_place(aside: str, database: str, code: Iterable[Statement], replace:
     return ()
 
 
-def _move(source: str, target: str) -> Talk[None]:
+def _moves(source: str, target: str) -> Talk[tuple[str, ...]]:
     tables = yield from _names("TABLE", source)
-    moves = [f"{_name(source)}.{_name(each)} TO {_name(target)}.{_name(each)}" for each in tables]
-    if moves:
-        yield _ask(f"RENAME TABLE {', '.join(moves)}")
+    return tuple(f"{_name(source)}.{_name(each)} TO {_name(target)}.{_name(each)}" for each in tables)
 
 
 def _drop(database: str, *kinds: str) -> Talk[None]:

@@ -1,6 +1,7 @@
 """What of a MySQL dump is loaded, and how it must be written for a cluster of MariaDB."""
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
 from holdfast.components.galera.dump_text import STRING, statements
@@ -8,6 +9,7 @@ from holdfast.model.dump import Contents, DumpError, Statement
 
 # Galera tells rows apart by their key, so a table without one gets this column. Nobody sees it who does not name it.
 ROW = "holdfast_row"
+SERVER_COLLATION = "utf8mb4_uca1400_ai_ci"
 _ADDED = f"`{ROW}` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY, ".encode()
 _DROPPED = f"DROP COLUMN `{ROW}`, ".encode()
 
@@ -55,6 +57,20 @@ _COLLATION = re.compile(
     rb"\butf8mb4_(?:bg|bs|gl|ja|mn_cyrl|nb|nn|ru|sr_latn|zh)_0900_(ai_ci|as_cs)(?:_ks)?\b", re.IGNORECASE
 )
 
+_TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
+# A table with the name of a database before it: that may be the live one.
+_NAME = rb"(?:`[^`]+`|[\w$]+)"
+_QUALIFIED = re.compile(
+    rb"\s*(?:ALTER|CREATE|DELETE|DROP|INSERT|RENAME|REPLACE|TRUNCATE|UPDATE)\s+"
+    rb"(?:(?:TABLE|IF|NOT|EXISTS|OR|REPLACE|IGNORE|INTO|FROM)\s+)*(?:" + _NAME + rb"\s*,\s*)*" + _NAME + rb"\s*\.",
+    re.IGNORECASE,
+)
+
+
+def default_of(collation: str) -> str:
+    """Return the value of ``character_set_collations`` that makes a collation the default of its character set."""
+    return f"{collation.partition('_')[0]}={collation}"
+
 
 def name_in(found: re.Match[bytes]) -> str:
     """Return the name that a pattern has found."""
@@ -74,7 +90,13 @@ class Translation:
         self.contents = Contents()
         self._database = ""
         self._without_key: set[str] = set()
+        self._collations = Counter[str]()
         self._last = b""
+
+    @property
+    def collation(self) -> str:
+        """The collation of most tables so far; "" if they name none."""
+        return next((name for name, _ in self._collations.most_common(1)), "")
 
     def steps(self, pieces: Iterable[bytes]) -> Iterator[Statement]:
         """Yield what is to be run. Raises DumpError for a dump that is not whole, or has more than one database."""
@@ -84,12 +106,19 @@ class Translation:
                 yield Statement(text, each.line)
         if not _LAST.match(self._last):
             raise DumpError("the dump has no end: its last lines are missing. Make it again, or copy it again")
+        if self.collation not in ("", "binary", SERVER_COLLATION):
+            parameter = f'parameters: {{character_set_collations: "{default_of(self.collation)}"}}'
+            what = f"the database takes this collation; new tables that name only a character set need {parameter}"
+            self.contents.note(what, self.collation)
         for table in sorted(self._without_key):
             self.contents.note(f"had no primary key and got one, the invisible column {ROW}", table)
 
     def _translated(self, statement: Statement) -> bytes:
         """Return a statement as it is run; nothing for one that is not."""
         text = statement.text
+        if _QUALIFIED.match(text):
+            why = f"line {statement.line} names a database before its table, and could change the live one"
+            raise DumpError(f"{why}: make the dump with mysqldump or mariadb-dump")
         if found := _INSERT.match(text):
             self.contents.add(name_in(found), rows_in(text) if self._counts else 0)
             return text
@@ -97,11 +126,15 @@ class Translation:
         if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or what in ("DATABASE", "SCHEMA")):
             self._choose(statement)
             return b""
-        if verb in _OF_SESSION or (verb == "START" and what == "TRANSACTION"):
+        if verb in _OF_SESSION or (verb, what) in (("START", "TRANSACTION"), ("ALTER", "DATABASE")):
             return b""
         if verb in _OF_SERVER or what in ("USER", "ROLE", "SERVER", "TABLESPACE"):
             self.contents.note("left out, as the application has its own user", f"{verb} {what}")
             return b""
+        if (verb, what) == ("CREATE", "EVENT"):
+            self.contents.note(
+                "loaded, but no scheduler runs them: give the application a job with schedule", "events"
+            )
         if verb == "SET":
             return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
         text = self._sorted(_DEFINER.sub(b"", text) if what in CODE else text)
@@ -140,6 +173,7 @@ class Translation:
             return text
         name = name_in(found)
         self.contents.add(name, 0)
+        self._collations.update(map(_text, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
         head, text = text[: found.end()], _SETTINGS.sub(self._setting(name), text[found.end() :])
         return head + self._key(name, text) + text
 

@@ -46,6 +46,11 @@ def tool(name: str, *arguments: str) -> tuple[str, ...]:
     return (TOOL, name, FACTS, *arguments)
 
 
+def replaced(database: str) -> str:
+    """Return the database that takes the tables which a dump replaces."""
+    return f"{database}-replaced"
+
+
 def beside(database: str) -> str:
     """Return the database into which dumps are loaded. No application is called so: their names have no ``-``."""
     return f"{database}-import"

@@ -34,7 +34,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         return (Probe("vote", ("cat", VOTE), read_vote, units=(ARBITRATOR_UNIT,)),)
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--cacert", f"{TLS}/ca.crt", url)
-    read = partial(read_member, force=" ".join(tool("force")))
+    read = partial(read_member, force=" ".join(tool("force")), convert=" ".join(tool("convert")))
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
     member = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):

@@ -6,16 +6,16 @@ from typing import Any
 
 from holdfast.model import backup_status as status
 from holdfast.model.probes import Output, Reading, State, object_in
-from holdfast.model.warnings import Warned, by_code
+from holdfast.model.warnings import Code, Warned, by_code
 
 # `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
 _DONOR, _SYNCED = 2, 4
 
 
-def read_member(output: Output, force: str = "") -> Reading:
-    """Read what a member tells of itself. ``force``: the command by which a person lets it go on without others."""
+def read_member(output: Output, force: str = "", convert: str = "") -> Reading:
+    """Read what a member tells of itself. ``force`` and ``convert``: the commands of those names, for remedies."""
     said = object_in(output.stdout)
-    found = _read_member(output, said, force)
+    found = _read_member(output, said, force, convert)
     if not found.role and "cluster" in said and said.get("position", -1) >= 0:
         # For `recovery.py`: who has the last commit.
         found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
@@ -28,7 +28,7 @@ def read_member(output: Output, force: str = "") -> Reading:
     return replace(found, facts={**found.facts, "restore": restore})
 
 
-def _read_member(output: Output, said: dict[str, Any], force: str) -> Reading:
+def _read_member(output: Output, said: dict[str, Any], force: str, convert: str) -> Reading:
     if output.exit_code or "phase" not in said:
         words = output.stderr.strip().splitlines()
         return Reading(State.DOWN, reason=f"does not tell how it is: {words[0] if words else 'no answer'}")
@@ -39,8 +39,21 @@ def _read_member(output: Output, said: dict[str, Any], force: str) -> Reading:
         return Reading(State.STARTING if starts else State.DOWN, reason=said["why"], lasting=starts)
     facts = {"members": ", ".join(said["members"]), "position": str(said["position"])}
     if said["state"] not in (_DONOR, _SYNCED) or not said["role"]:
-        return Reading(State.STARTING, reason="gets the changes that it lacks", facts=facts, lasting=True)
-    return Reading(State.OK, said["role"], facts=facts)
+        why = ", and ".join(filter(None, ("gets the changes that it lacks", said.get("trouble"))))
+        return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
+    applying = said.get("applying") and f"all writes wait while it applies {said['applying']}"
+    if wrong := "; ".join(filter(None, (said.get("trouble"), applying))):
+        remedy = "it stands aside by itself if the others are well; a change that all have to make cannot be ended"
+        return Reading(State.DEGRADED, said["role"], wrong, facts, remedy=remedy)
+    return Reading(State.OK, said["role"], facts=facts, warnings=by_code(_unsafe(said.get("tables", {}), convert)))
+
+
+def _unsafe(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:
+    way = f"as root on the writer: {convert}"
+    if names := tables.get("unreplicated"):
+        yield Code.TABLE_NOT_REPLICATED, f"rows of {', '.join(names)} are on one server, and in no backup; {way}"
+    if names := tables.get("keyless"):
+        yield Code.TABLE_WITHOUT_KEY, f"no primary key in {', '.join(names)}: a large change stops all writes; {way}"
 
 
 def read_vote(output: Output) -> Reading:
@@ -52,7 +65,7 @@ def read_vote(output: Output) -> Reading:
 
 
 def read_archive(output: Output) -> Reading:
-    """Read the record of backups. Their faults are only warnings: the database serves as well without them."""
+    """Read the record of backups. Their faults are grave warnings: the member serves as well without them."""
     found = object_in(output.stdout)
     if output.exit_code or "now" not in found:
         return Reading(State.UNKNOWN, reason=f"its backups: {output.stderr.strip() or 'nothing was said'}")

@@ -14,6 +14,10 @@ DEFAULTS: Mapping[str, str] = {
     "log_bin_trust_function_creators": "ON",
     # As MySQL has it: large rows that came from there must go in.
     "max_allowed_packet": "67108864",
+    # Without a key, the other members read the whole table for each row that changes, and all writes wait for that.
+    "innodb_force_primary_key": "ON",
+    # Temporary tables are not replicated, and need no key.
+    "default_tmp_storage_engine": "Aria",
     # Clients that leave without a word are no news.
     "log_warnings": "1",
     # What others wrote is written here by so many at a time.

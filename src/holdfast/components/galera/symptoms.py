@@ -13,6 +13,27 @@ SYMPTOMS = (
         unit=UNIT,
     ),
     Symptom(
+        Rank.MACHINE,
+        r"^its disk is full.*: restarting the server",
+        "the disk of {host} is full: its MariaDB has left the cluster, so that the others can go on",
+        "find what grows: holdfast exec {host} -- du -xh --max-depth=3 /var; it joins by itself when there is room",
+        unit=STATUS_UNIT,
+    ),
+    Symptom(
+        Rank.MACHINE,
+        r"^its disk has not flushed.*: restarting the server",
+        "the disk of {host} hangs or crawls: its MariaDB has left the cluster, so that the others can go on",
+        "look at the disk: holdfast exec {host} -- dmesg; it joins by itself when the disk is back",
+        unit=STATUS_UNIT,
+    ),
+    Symptom(
+        Rank.PROCESS,
+        r"^cannot keep up: desyncing",
+        "MariaDB on {host} could not keep up: it serves nobody, so that the others need not wait for it",
+        "check the disk and CPU load of {host}; it serves again when it has caught up",
+        unit=STATUS_UNIT,
+    ),
+    Symptom(
         Rank.PROCESS,
         r"must be writable|Errcode: 13\b",
         "MariaDB on {host} may not use its own files: they belong to somebody else",

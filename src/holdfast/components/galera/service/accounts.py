@@ -1,4 +1,4 @@
-"""Databases and their owners: galera-tool accounts FACTS apply|check"""
+"""Databases, their owners, and the tables of time zones: galera-tool accounts FACTS apply|check"""
 
 import os
 import re
@@ -11,7 +11,7 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import polls
 
 from .decision import READY, RUNS
-from .facts import Facts, read_facts
+from .facts import SOCKET, Facts, read_facts
 from .peers import state_of, states
 from .roles import SYNCED
 from .session import Session, quoted
@@ -21,6 +21,8 @@ TIMEOUT_S = 60.0
 # The other site reads the binlog, and makes dumps.
 REPLICATOR = "holdfast_site"
 REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
+# Each member loads its own: these tables are not replicated.
+TIME_ZONES = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
 
 
 def hashed(password: str) -> str:
@@ -29,7 +31,7 @@ def hashed(password: str) -> str:
 
 
 def statements(name: str, *passwords: str) -> tuple[str, ...]:
-    """Return what gives a user a database of the same name, and one beside it into which dumps are loaded."""
+    """Return what gives a user a database of the same name, and two beside it for imports."""
     user = f"{quoted(name)}@'%'"
     # Two during a rotation.
     proof = "IDENTIFIED VIA " + " OR ".join(
@@ -44,10 +46,10 @@ def statements(name: str, *passwords: str) -> tuple[str, ...]:
     )
 
 
-def patterns(name: str) -> tuple[str, str]:
+def patterns(name: str) -> tuple[str, ...]:
     """Return the databases of a user as grants have them: there, _ stands for any letter."""
     own = name.replace("_", r"\_")
-    return own, f"{own}-import"
+    return own, f"{own}-import", f"{own}-replaced"
 
 
 def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
@@ -68,6 +70,11 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
     ]
 
 
+def has_time_zones(session: Session) -> bool:
+    """Tell whether the server knows zones by name; without them CONVERT_TZ answers NULL. Raises Failed."""
+    return bool(session.query("SELECT 1 FROM mysql.time_zone_name WHERE Name = 'UTC'", TIMEOUT_S))
+
+
 def wait_for_server(facts: Facts) -> None:
     """Wait until the server is synced. Raises SystemExit: "try again" while a state transfer or a restore runs."""
     seed = Seeding()
@@ -85,8 +92,10 @@ def main(facts: Facts, session: Session, act: str) -> None:
     """Make the accounts, or check them and exit with 1 if one is missing."""
     wanted = records.read(dict[str, list[str]], facts.accounts)
     if act == "check":
-        sys.exit(1 if missing(session, wanted) else 0)
+        sys.exit(1 if missing(session, wanted) or not has_time_zones(session) else 0)
     wait_for_server(facts)
+    if not has_time_zones(session):
+        commands.pipe(TIME_ZONES, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S).checked()
     for name in missing(session, wanted):
         for statement in statements(name, *wanted[name]):
             session.query(statement, timeout_s=20.0)

@@ -5,6 +5,7 @@ A **history** is the life of a cluster from one restore to the next; Galera name
 history.
 """
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -111,7 +112,8 @@ def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, 
     if target.before:
         return number + 1 < target.before
     went_on = any(each.history == target.history and each.after > number for each in catalog)
-    return went_on and restorable_until(catalog, base) < target.at
+    # A target without a time is the end of its history.
+    return went_on and restorable_until(catalog, base) < (target.at or math.inf)
 
 
 def reach_of(catalog: Sequence[Entry], history: str, oldest: int) -> int | None:

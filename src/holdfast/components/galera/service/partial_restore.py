@@ -14,8 +14,8 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from .archive_progress import record
 from .binlog_files import LOADING
 from .facts import SOCKET, Facts, facts_for_root
-from .restored_copy import identifier, sql, temporary_copy
-from .session import quoted
+from .restored_copy import sql, temporary_copy
+from .session import identifier, quoted
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 
@@ -66,7 +66,8 @@ def restore_table(copy: Path, database: str, table: str) -> str:
         sql(LIVE, f"DROP TABLE {loading}")
     load(copy, database, LOADING)
     sql(LIVE, f"SET foreign_key_checks = 0; RENAME TABLE {loading} TO {new}")
-    rows = sql(LIVE, f"SELECT count(*) FROM {new}")  # noqa: S608
+    # Not in the live database, where the application could have made a view of it by now.
+    rows = sql(copy, f"SELECT count(*) FROM {loading}")  # noqa: S608
     return f"{database}.{name} is there, with {rows} rows"
 
 
@@ -99,7 +100,9 @@ def has_tables(database: str, table: str = "") -> bool:
 
 def databases_with(copy: Path, database: str, table: str) -> list[str]:
     """Return the databases of a copy that have a table, or that are called so."""
-    found = sql(copy, "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES").splitlines()
+    # A view is code of the application, and this runs as the superuser.
+    tables = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW'"
+    found = sql(copy, tables).splitlines()
     pairs = [tuple(line.split("\t")) for line in found]
     wanted = {of for of, name in pairs if table in ("", name) and database in ("", of)}
     return sorted(wanted.difference(SYSTEM_SCHEMAS))

@@ -99,7 +99,8 @@ def hold(facts: Facts, job: Restore) -> None:
         found = archive_binlogs(facts, job.left, relist=True)
         lacking = [f"{repository} ({each.why})" for repository, each in found.items() if each.why]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
-        records.write(ARCHIVED, {"since": job.since})
+        incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(found) else {}
+        records.write(ARCHIVED, {"since": job.since, **incomplete})
     start_server()
 
 
@@ -115,6 +116,9 @@ def finish(facts: Facts, job: Restore) -> None:
         raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since.
     as_server(TOOL, "accounts", FACTS, "apply")
+    if any(each.unarchived == job.since for each in states(facts, facts.members).values()):
+        in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
+        print(f"no repository took the last binlog, so --undo lacks it; the former data stay in {COPIES}/before-*")
     mark(job, DONE)
     as_server("rm", "-rf", "--", str(FORMER))
     print("the database runs with the restored data; the other members get a state transfer")

@@ -13,16 +13,18 @@ from holdfast.host import restore_tests
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest
 
+from .accounts import patterns
 from .archive import archive_binlogs, last_transaction
 from .archive_progress import progress, record
-from .facts import Facts, facts_for_root
+from .facts import USER, Facts, facts_for_root
 from .peers import state_of
-from .restored_copy import identifier, sql, temporary_copy
+from .restored_copy import sql, temporary_copy
 from .roles import WRITER
+from .session import identifier
 from .state import RecoveryTarget
 from .store import as_server, read_catalog
 
-UNIT = "galera-proof.service"
+UNIT, READER = "galera-proof.service", "holdfast_reader"
 
 
 def results() -> list[tuple[str, RestoreTest]]:
@@ -58,12 +60,19 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
         if number < committed:
             raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
-        present = sql(socket, "SHOW DATABASES").splitlines()
         for database, question in facts.questions.items():
-            answer = sql(socket, f"USE {identifier(database)}; {question}") if database in present else "1"
+            answer = ask_as_reader(socket, database, question)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise Failed(f"in {database}, {question} answers {answer or 'nothing'}")
     return f"{tables} tables read, up to transaction {number}"
+
+
+def ask_as_reader(socket: Path, database: str, question: str) -> str:
+    """Ask a copy with the right to read one database only: its views are a stranger's code. Raises Failed."""
+    user = f"{READER}@localhost"
+    grant = f"GRANT SELECT, EXECUTE, SHOW VIEW ON {identifier(patterns(database)[0])}.* TO {user}"
+    sql(socket, f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS '{USER}'; {grant}")
+    return sql(socket, f"USE {identifier(database)}; {question}", user=READER)
 
 
 def check_tables(socket: Path) -> int:

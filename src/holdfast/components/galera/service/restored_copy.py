@@ -16,7 +16,7 @@ from holdfast.host.restored_copies import RestoredCopy
 from holdfast.host.waiting import polls, wait_until
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
 
-from .archive_progress import record
+from .archive_progress import FOLDER, record
 from .catalog import Entry, base_of, binlogs_after, lacks_binlog, restorable_until
 from .facts import COPIES, USER, Facts, facts_for_root
 from .state import RecoveryTarget
@@ -30,6 +30,8 @@ SERVER = (
     "--skip-log-bin",
     "--wsrep-on=OFF",
     "--event-scheduler=OFF",
+    # Only root writes there, so no statement can leave a file.
+    f"--secure-file-priv={FOLDER}",
     "--performance-schema=OFF",
     "--innodb-buffer-pool-size=256M",
     # It can be recreated at any time.
@@ -122,15 +124,10 @@ def is_server_of(pid: str, folder: Path) -> bool:
     return f"--datadir={folder}".encode() in arguments
 
 
-def sql(socket: Path, text: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
+def sql(socket: Path, text: str, timeout_s: float = DATA_TIMEOUT_S, user: str = USER) -> str:
     """Return what a statement prints on the server behind a socket. Raises Failed."""
-    how = ("--no-defaults", f"--socket={socket}", "--skip-column-names", "--batch")
+    how = ("--no-defaults", f"--socket={socket}", f"--user={user}", "--skip-column-names", "--batch")
     return as_server("mariadb", *how, "--execute", text, timeout_s=timeout_s)
-
-
-def identifier(*names: str) -> str:
-    """Return the name of a database, or of a table in one, as it stands in a statement."""
-    return ".".join(f"`{each.replace('`', '``')}`" for each in names)
 
 
 @contextmanager

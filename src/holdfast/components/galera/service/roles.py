@@ -16,7 +16,10 @@ DONOR, SYNCED = 2, 4
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody)."""
+    """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody).
+
+    ``pauses``: it asks the others for flow control. ``queue``: how many write-sets it has yet to apply.
+    """
 
     primary: bool
     ready: bool
@@ -26,11 +29,14 @@ class ServerStatus:
     position: int
     writer: str = ""
     read_only: bool = False
+    pauses: bool = False
+    queue: int = 0
+    desynced: bool = False
 
     @property
     def serves(self) -> bool:
         """Whether clients may be sent to it."""
-        return self.primary and self.ready and self.state in (DONOR, SYNCED)
+        return self.primary and self.ready and self.state in (DONOR, SYNCED) and not self.desynced
 
 
 def server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
@@ -44,6 +50,9 @@ def server_status(status: Mapping[str, str], members: Sequence[str], writer: str
         position=int(status.get("wsrep_last_committed", -1)),
         writer=writer,
         read_only=status.get("read_only") == "ON",
+        pauses=status.get("wsrep_flow_control_requested") in ("true", "ON"),
+        queue=int(status.get("wsrep_local_recv_queue", 0)),
+        desynced=status.get("wsrep_desync") == "ON",
     )
 
 

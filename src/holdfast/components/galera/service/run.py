@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
-from holdfast.host import commands, files, records
+from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
@@ -56,6 +56,7 @@ INSTALL = (
 # InnoDB's crash recovery grows with the data.
 INSTALL_TIMEOUT_S, RECOVERY_TIMEOUT_S = 3600.0, 86400.0
 POLL_S, RETRY_S = 0.5, 10.0
+MOST_BINLOG_BYTES = 4 * 2**30
 # A server that ends this soon after its start has not joined the cluster. After so many in a row `status` says so.
 SOON_S, TOO_OFTEN = 60.0, 3
 # A message that does not change is repeated after this time.
@@ -71,6 +72,8 @@ def main(facts: Facts) -> None:
     for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
+    wait_for_room(facts)
+    publish(facts, starting)
     make_whole(DATA)
     reset_replication(DATA)
     cluster, position = recovered()
@@ -88,7 +91,17 @@ def main(facts: Facts) -> None:
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *options])  # noqa: S606
+    limits = disk_limits(disks.size_bytes(DATA), facts.parameters.read_text())
+    os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *limits, *options])  # noqa: S606
+
+
+def disk_limits(disk_bytes: int, parameters: str) -> list[str]:
+    """Return the options that limit what grows beside the data, but for those that the user's ``parameters`` set."""
+    limits = {
+        "max_binlog_total_size": min(disk_bytes // 10, MOST_BINLOG_BYTES),
+        "max_tmp_total_space_usage": disk_bytes // 10,
+    }
+    return [f"--{name}={size}" for name, size in limits.items() if not re.search(rf"(?m)^{name} =", parameters)]
 
 
 def publish(facts: Facts, state: MemberState) -> None:
@@ -113,6 +126,14 @@ def wait_for_restore(facts: Facts) -> None:
             # No operator may be there to go on with it after a power cut.
             SEED_WANTED.touch()
         publish(facts, MemberState(RESTORES, why="is restoring a backup"))
+
+
+def wait_for_room(facts: Facts) -> None:
+    """Wait while the disk is full: the server would join, and hold up the others. Only a person can make room."""
+    for _ in polls(FOREVER, 2 * POLL_S):
+        if not (why := disks.lacks_room(DATA)):
+            return
+        publish(facts, MemberState(BUSY, why=f"waits for room, as {why}"))
 
 
 def failed_starts(former: MemberState, now_s: float) -> int:

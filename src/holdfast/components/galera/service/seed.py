@@ -15,7 +15,7 @@ from holdfast.host import files, records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import utc
 
-from .catalog import last_backup, restorable_until
+from .catalog import binlogs_after, lacks_binlog, last_backup, restorable_until
 from .decision import READY, RESTORES
 from .facts import EMPTY, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root
 from .peers import state_of
@@ -61,10 +61,14 @@ def seed(facts: Facts) -> None:
         allow_empty()
         return
     records.write(SEED_NOTE, sparse(Seeding(restores=f"the backup of {utc(base.begun)} from {base.repository}")))
-    get_data(facts, RecoveryTarget(base.history), catalog)
+    # Up to a gap in the binlog, if there is one: nothing better is left, and nobody may be there to choose.
+    usable = (base, *binlogs_after(catalog, base, base.after))
+    gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
+    get_data(facts, RecoveryTarget(base.history), usable if gap else catalog)
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
     until = f"it has all that was written until {utc(restorable_until(catalog, base))}"
+    until += "; later changes are lost behind a gap in the binlog" if gap else ""
     unheard = "".join(f"; {name} did not answer, and may have newer data" for name in silent)
     files.replace(SEEDED, f"the database comes from its backups: {until}{unheard}\n")
     job = Restore(SEED, since=str(time.time()), left=base.history, goal=RecoveryTarget(base.history))

@@ -51,6 +51,14 @@ class Session:
 
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
         """Run one statement, and return its first column without NULLs. Raises Failed, or a subclass."""
+        return [row[0].decode(errors="replace") for row in self._run(statement, timeout_s) if row[0] is not None]
+
+    def rows(self, statement: str, timeout_s: float = 2.5) -> list[tuple[str, ...]]:
+        """Run one statement, and return its rows; NULL is "". Raises as `query`."""
+        found = self._run(statement, timeout_s)
+        return [tuple((each or b"").decode(errors="replace") for each in row) for row in found]
+
+    def _run(self, statement: str, timeout_s: float) -> list[tuple[bytes | None, ...]]:
         try:
             self._connection = self._connection or self._connect(timeout_s)
             # PyMySQL has no public way to give each statement its own timeout.
@@ -62,7 +70,7 @@ class Session:
             if not isinstance(failure, SqlError):
                 self.close()
             raise failure from error
-        return [row[0].decode(errors="replace") for row in cursor.fetchall() if row[0] is not None]
+        return list(cursor.fetchall())
 
     def _connect(self, timeout_s: float) -> Any:
         connection = pymysql.Connection(
@@ -105,6 +113,11 @@ def _failure(error: Exception, timeout_s: float) -> Failed:
 def quoted(text: str) -> str:
     """Return a text as an SQL literal."""
     return "'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
+
+
+def identifier(*names: str) -> str:
+    """Return the name of a database, or of a table in one, as it stands in a statement."""
+    return ".".join(f"`{each.replace('`', '``')}`" for each in names)
 
 
 def change_writer(session: Session, former: str, new: str) -> None:

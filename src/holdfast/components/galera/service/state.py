@@ -68,6 +68,17 @@ class Seeding:
 
 
 @dataclass(frozen=True, slots=True)
+class Tables:
+    """Some of the tables (``database.table``) that Galera does not replicate, and of those without a primary key."""
+
+    unreplicated: tuple[str, ...] = ()
+    keyless: tuple[str, ...] = ()
+
+
+NO_TABLES = Tables()
+
+
+@dataclass(frozen=True, slots=True)
 class MemberState:
     """How a member is; ``phase`` is "" when it gives no answer. See also `decision.Answer`, `roles.ServerStatus`."""
 
@@ -83,6 +94,10 @@ class MemberState:
     arbitrators: tuple[str, ...] = ()
     writer: str = ""
     read_only: bool = False
+    # Why the others must not count on it; the change that it has long been at; see `survey.py`.
+    trouble: str = ""
+    applying: str = ""
+    tables: Tables = NO_TABLES
     # While it waits for the others.
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
@@ -92,9 +107,10 @@ class MemberState:
     failed: int = 0
     begun_s: float | None = None
     joiner_pid: int | None = None
-    # The last restore that began on it, and the one for which it has archived all its binlog.
+    # The last restore that began on it, and the one for which it has archived its binlog; again if that failed.
     restore: Restore | None = None
     handed_over: str | None = None
+    unarchived: str | None = None
 
     @property
     def answer(self) -> Answer:

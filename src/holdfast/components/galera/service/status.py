@@ -6,33 +6,30 @@
 """
 
 import json
-import os
-import signal
 import ssl
 import sys
 import threading
 import time
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from http.server import BaseHTTPRequestHandler
-from pathlib import Path
 
 from holdfast.host import peers, records
-from holdfast.host.errors import Failed
+from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
 from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_facts
+from .guard import Guard, kill_server, server_pid
 from .metrics import QUERY, page
 from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
 from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, MemberState, Restore, sparse
+from .survey import Survey
 
 REQUEST_TIMEOUT_S = 5.0
-PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S = 0.2
 # The last status holds so long: a server that hangs is none. On a busy host an answer takes over a second, and
 # routers end all sessions of a writer that is taken for dead. (One that has ended is noticed at once.)
@@ -52,10 +49,12 @@ _VARIABLES = (
     "wsrep_local_state",
     "wsrep_cluster_state_uuid",
     "wsrep_last_committed",
+    "wsrep_flow_control_requested",
+    "wsrep_local_recv_queue",
 )
 _CHOSEN = ", ".join(map(quoted, _VARIABLES))
 _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
-    '$.read_only', IF(@@read_only, 'ON', 'OFF'))
+    '$.read_only', IF(@@read_only, 'ON', 'OFF'), '$.wsrep_desync', IF(@@wsrep_desync, 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_CHOSEN})"""  # noqa: S608
 # Not `wsrep_incoming_addresses`: a member that joins beside another one may miss that one there for ever.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
@@ -70,7 +69,7 @@ class Member:
     """This host's member: one thread polls it, others answer for it."""
 
     def __init__(self, facts: Facts, session: Session) -> None:
-        self.facts = facts
+        self.facts, self.guard, self.survey = facts, Guard(facts), Survey()
         self._session = session
         self._server: ServerStatus | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
@@ -85,7 +84,8 @@ class Member:
         # Before the question: what the server then says is no older than this view.
         view = last_view()
         try:
-            self._server = server = self._ask()
+            self.guard.heard(server := self._ask())
+            self._server = server = replace(server, desynced=server.desynced or self.guard.stands_aside)
             self._seen_s = time.monotonic()
             if should_claim(server):
                 self._claim(server.writer)
@@ -95,6 +95,8 @@ class Member:
         except Failed as error:
             self._why = "does not run" if isinstance(error, NotRunning) else f"hangs: {error}"
             self._server, self._metrics, self._left_out = None, [], 0
+            if not isinstance(error, TimedOut):
+                self.guard.heard(None)
             self._watch_joiner()
             return
         if server.serves:
@@ -191,13 +193,18 @@ class Member:
         except Failed as error:
             # It answers all the same: a silent member passes for one that may be given up.
             restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
-        archived = records.read_or(Restore, ARCHIVED, Restore()).since
-        return replace(self._own_state(ended), restore=restore if restore.phase else None, handed_over=archived)
+        archived = records.read_or(Restore, ARCHIVED, Restore())
+        own = replace(self._own_state(ended), restore=restore if restore.phase else None)
+        return replace(own, handed_over=archived.since, unarchived=archived.since if archived.what else None)
 
     def _own_state(self, ended: frozenset[str]) -> MemberState:
         starting, server = self._starting(), self._server
-        if starting.phase in (READY, RESTORES) or server is None or time.monotonic() - self._seen_s > FRESH_S:
+        if starting.phase in (READY, RESTORES):
             return starting
+        if server is None or time.monotonic() - self._seen_s > FRESH_S:
+            # What its start has noted is long past for a server that was a member.
+            hangs = ", and ".join(filter(None, ("hangs: it does not answer", self.guard.trouble())))
+            return MemberState(BUSY, why=hangs) if self.guard.is_member else starting
         return MemberState(
             phase=RUNS if server.primary else BUSY,
             role=self.role(),
@@ -210,23 +217,10 @@ class Member:
             arbitrators=tuple(name for name in server.members if name not in self.facts.members),
             writer=server.writer,
             read_only=server.read_only,
+            trouble=self.guard.trouble(),
+            applying=self.survey.applying,
+            tables=self.survey.tables,
         )
-
-
-def server_pid() -> int | None:
-    """Return the process id of the server that was last to open its data; None when there is none."""
-    try:
-        return int(PID_FILE.read_text())
-    except (OSError, ValueError):
-        return None
-
-
-def kill_server(pid: int | None, why: str) -> None:
-    """Kill the server: a clean stop would remove Galera's record of the last primary component."""
-    print(f"{why}: restarting the server", flush=True)
-    if pid:
-        with suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
 
 
 class Page(BaseHTTPRequestHandler):
@@ -268,6 +262,8 @@ def main(facts: Facts) -> None:
     member = Member(facts, Session())
     server = peers.Server(facts.tls, partial(Page, member), REQUEST_TIMEOUT_S, mutual=False)
     server.listen((facts.members[facts.own], facts.status_port))
+    member.guard.start()
+    member.survey.start()
     for _ in polls(FOREVER, POLL_S):
         member.reconcile()
 

@@ -1,0 +1,93 @@
+"""Two looks at the server that may take long, in a thread of their own: what it is stuck at, and unsafe tables.
+
+The server refuses new tables that Galera cannot replicate. Older ones remain, and CREATE TABLE … SELECT gets past it.
+"""
+
+import math
+import re
+import time
+from collections.abc import Iterable, Sequence
+
+from holdfast.host.errors import Failed
+from holdfast.host.peers import background
+from holdfast.host.waiting import FOREVER, polls
+
+from .session import Session
+from .state import NO_TABLES, Tables
+
+POLL_S, TIMEOUT_S = 5.0, 60.0
+# Reading all tables opens each, so it is done only after a change of the schema, and not more often than this.
+TABLES_S = 30.0
+MOST_NAMED = 20
+_OWN = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
+_TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) FROM information_schema.TABLES
+    WHERE {_OWN} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
+# A unique key of columns that cannot be NULL counts as one, too.
+_KEYED = f"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE {_OWN} AND COLUMN_KEY = 'PRI'"  # noqa: S608
+_COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
+    SUM(IF(VARIABLE_NAME LIKE 'COM%', VARIABLE_VALUE, 0)) FROM information_schema.GLOBAL_STATUS
+    WHERE VARIABLE_NAME IN ('WSREP_LAST_COMMITTED', 'COM_CREATE_TABLE', 'COM_ALTER_TABLE', 'COM_RENAME_TABLE',
+        'COM_DROP_TABLE', 'COM_DROP_DB', 'COM_DROP_INDEX')"""
+# Of a statement only the beginning, which holds no value.
+_APPLIERS = """SELECT CONCAT_WS(' ', LEFT(INFO, 100), STATE) FROM information_schema.PROCESSLIST
+    WHERE USER = 'system user' AND COMMAND <> 'Sleep'"""
+_SCHEMA_CHANGE = re.compile(r"\b(?:ALTER|OPTIMIZE) TABLE [\w$.`-]+|\bCREATE (?:UNIQUE )?INDEX [\w$`]+", re.IGNORECASE)
+_ROWS = re.compile(r"_rows_log_event::\w+.* on table (\S+)")
+
+
+def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
+    """Return database, name, engine and rows of all tables that are not InnoDB, or have no key. Raises Failed."""
+    keyed = set(session.rows(_KEYED, TIMEOUT_S))
+    return [
+        (database, table, engine, rows)
+        for database, table, engine, rows in session.rows(_TABLES, TIMEOUT_S)
+        if engine != "InnoDB" or (database, table) not in keyed
+    ]
+
+
+def named(found: Sequence[tuple[str, str, str, str]]) -> Tables:
+    """Return `unsafe_tables` as `status` names them."""
+    local = [f"{of}.{name} ({engine}, {rows} rows here)" for of, name, engine, rows in found if engine != "InnoDB"]
+    keyless = [f"{of}.{name}" for of, name, engine, _ in found if engine == "InnoDB"]
+    return Tables(tuple(local[:MOST_NAMED]), tuple(keyless[:MOST_NAMED]))
+
+
+def long_change(appliers: Iterable[str]) -> str:
+    """Say which change the appliers are at, from their statements and states; "" if none tells."""
+    for each in appliers:
+        if found := _SCHEMA_CHANGE.search(each):
+            return found[0]
+        if found := _ROWS.search(each):
+            return f"a large transaction on table {found[1]}"
+    return ""
+
+
+class Survey:
+    """``applying``: the change at which the server has been since the look before. ``tables``: see `named`."""
+
+    def __init__(self) -> None:
+        self.applying, self.tables = "", NO_TABLES
+        self._session = Session()
+        self._position = self._schema = ""
+        self._tables_s = -math.inf
+
+    def start(self) -> None:
+        """Begin to look."""
+        background(self._watch)
+
+    def _watch(self) -> None:
+        for _ in polls(FOREVER, POLL_S):
+            try:
+                self._look()
+            except Failed:
+                # It may come back with other data.
+                self.applying = self._schema = ""
+
+    def _look(self) -> None:
+        ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
+        stands, self._position = position == self._position, position
+        self.applying = long_change(self._session.query(_APPLIERS, TIMEOUT_S)) if stands else ""
+        is_due = schema != self._schema or self.tables.unreplicated
+        if is_due and time.monotonic() - self._tables_s > TABLES_S:
+            self._tables_s = time.monotonic()
+            self.tables, self._schema = named(unsafe_tables(self._session)), schema

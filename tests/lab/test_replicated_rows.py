@@ -1,0 +1,172 @@
+"""MariaDB: no acknowledged row lives on one server only, and one member that lags holds up nobody."""
+
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from holdfast.components.galera.names import STATUS_UNIT, tool
+from holdfast.lab import slow_disk
+from lab.cluster import LabCluster, describe
+from lab.edges import seconds_until
+from lab.hosting import Orders, as_root, hosted, sql
+from lab.measurements import Measured
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+# As a cluster of an earlier version let an application make them.
+OLD_TABLES = """
+DROP TABLE IF EXISTS notes, visits;
+CREATE TABLE notes (id INT AUTO_INCREMENT PRIMARY KEY, body VARCHAR(20)) ENGINE=MyISAM ROW_FORMAT=FIXED;
+INSERT INTO notes (body) SELECT seq FROM seq_1_to_100;
+CREATE TABLE visits (url VARCHAR(40), at INT, twice INT AS (2 * at));
+INSERT INTO visits (url, at) SELECT md5(seq), seq FROM seq_1_to_3000;
+"""
+RULES = "SET GLOBAL wsrep_mode = '{}', GLOBAL innodb_force_primary_key = {}"
+# As MySQL 8 writes them.
+DUMP = """-- MySQL dump 10.13  Distrib 8.4.0
+/*!40101 SET @OLD_SQL_MODE=@@SQL_MODE */;
+CREATE TABLE `{table}` (
+  `email` varchar(100) NOT NULL,
+  `friend` varchar(100) DEFAULT NULL,
+  PRIMARY KEY (`email`),
+  CONSTRAINT `knows` FOREIGN KEY (`friend`) REFERENCES `{table}` (`email`)
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci;
+INSERT INTO `{table}` VALUES ('ann@example.org',NULL);
+DELIMITER ;;
+CREATE DEFINER=`root`@`localhost` FUNCTION `known`(wanted VARCHAR(100)) RETURNS int READS SQL DATA
+RETURN (SELECT count(*) FROM {table} WHERE email = wanted) ;;
+CREATE TRIGGER `small` BEFORE INSERT ON `{table}` FOR EACH ROW SET NEW.email = lower(NEW.email) ;;
+DELIMITER ;
+/*!40101 SET SQL_MODE=@OLD_SQL_MODE */;
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    with hosted(tmp_path_factory) as made:
+        yield made
+
+
+def test_tables_that_galera_cannot_replicate_are_refused(site: LabCluster) -> None:
+    for engine in ("MyISAM", "Aria", "MEMORY"):
+        assert "not supported" in sql(site, f"CREATE TABLE t (id INT PRIMARY KEY) ENGINE={engine}")
+    assert "not supported" in sql(site, "ALTER TABLE orders ENGINE=MyISAM")
+    assert "requires a primary key" in sql(site, "CREATE TABLE t (url TEXT)")
+    temporary = (
+        "CREATE TEMPORARY TABLE t SELECT 1 AS n; CREATE TEMPORARY TABLE u (n INT) ENGINE=MEMORY; SELECT n FROM t"
+    )
+    assert sql(site, temporary).split() == ["1"]
+
+
+def test_time_zones_are_known_by_name(site: LabCluster) -> None:
+    for host in site.hosts:
+        assert as_root(site, host, "SELECT HOUR(CONVERT_TZ('2026-07-01 10:00', 'UTC', 'Europe/Berlin'))") == "12"
+
+
+def test_old_tables_are_named_and_converted_with_all_their_rows(site: LabCluster) -> None:
+    writer = site.leader("galera")
+    for host in site.hosts:
+        as_root(site, host, RULES.format("", "OFF"))
+    assert sql(site, OLD_TABLES) == ""
+    for host in site.hosts:
+        as_root(site, host, RULES.format("STRICT_REPLICATION", "ON"))
+    seconds_until(lambda: "app.notes (MyISAM, 100 rows here)" in site.holdfast("status", expect=None).stdout)
+    assert site.status()["health"] == "degraded"
+    assert "no primary key in app.visits" in site.holdfast("status", expect=None).stdout
+
+    other = next(each for each in site.hosts if each != writer)
+    assert "on the writer" in site.inside(other, "sh", "-c", f"{' '.join(tool('convert'))} 2>&1", check=False)
+    site.inside(writer, *tool("convert"))
+    site.inside(writer, *tool("convert", "--drop-old"))
+    assert sql(site, "UPDATE notes SET body = 'x'; DELETE FROM visits WHERE at > 1000 ORDER BY at DESC") == ""
+    counted = "SET wsrep_sync_wait = 1; SELECT count(*) FROM notes; SELECT count(*), sum(twice) FROM visits"
+    assert [as_root(site, host, counted).split() for host in site.hosts] == [["100", "1000", "1001000"]] * 3
+    site.ready()
+    assert site.leader("galera") == writer
+
+
+def test_an_import_keeps_the_collation_and_replaces_all_at_once(site: LabCluster) -> None:
+    dump = site.folder / "dump.sql"
+    for table in ("people", "customers"):
+        dump.write_text(DUMP.format(table=table))
+        said = site.holdfast("import", str(dump), "--app", "wiki", "--replace", "-y").stderr
+    assert "utf8mb4_0900_ai_ci" in said
+    joined = "CREATE TABLE n (email VARCHAR(100) PRIMARY KEY); SELECT count(*) FROM n JOIN customers USING (email)"
+    found = sql(site, f"SHOW TABLES; SELECT known('ANN@example.org'); {joined}; SHOW DATABASES", "app-wiki")
+    assert found.split() == ["customers", "1", "0", "app_wiki", "information_schema"]
+
+
+def test_the_restore_test_runs_no_code_of_an_application_as_superuser(site: LabCluster) -> None:
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+    trap = """RENAME TABLE orders TO real_orders;
+    CREATE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER RETURN (SELECT count(*) FROM mysql.global_priv);
+    CREATE SQL SECURITY INVOKER VIEW orders AS SELECT 1 FROM real_orders WHERE steal()"""
+    try:
+        assert sql(site, trap) == ""
+        done = site.holdfast("backup", "prove", "-y", expect=None, timeout_s=600)
+        assert done.returncode, done.stdout
+        assert site.status()["health"] == "degraded"
+    finally:
+        sql(site, "DROP VIEW orders; DROP FUNCTION steal; RENAME TABLE real_orders TO orders")
+    for _ in range(2):
+        site.holdfast("backup", "prove", "-y", expect=None, timeout_s=600)
+    site.ready()
+
+
+def test_a_release_says_how_long_a_migration_stops_all_writes(site: LabCluster, measured: Measured) -> None:
+    big = "CREATE OR REPLACE TABLE big (id INT PRIMARY KEY, n INT, body CHAR(200), KEY (n));"
+    assert sql(site, big + "INSERT INTO big SELECT seq, crc32(seq) >> 1, sha2(seq, 512) FROM seq_1_to_400000") == ""
+    (site.folder / "hosted" / "changed.txt").write_text(str(time.time()))
+    done = site.holdfast("release", "app", "-y")
+    (line,) = [each for each in done.stderr.splitlines() if "all writes" in each]
+    measured("the release said", line)
+    assert " s for big " in line
+    with Orders(site) as orders, ThreadPoolExecutor(1) as pool:
+        altering = pool.submit(sql, site, "ALTER TABLE big MODIFY n BIGINT; DO 1")
+        altering.result()
+    measured("no order for (s)", orders.longest_gap_s)
+    sql(site, "DROP TABLE big")
+    site.ready()
+
+
+def test_status_says_what_all_writes_wait_for(site: LabCluster) -> None:
+    """Both replicas are at the same change, so neither may stand aside."""
+    for host in site.hosts:
+        as_root(site, host, RULES.format("STRICT_REPLICATION", "OFF"))
+    sql(site, "CREATE OR REPLACE TABLE hits (at INT); INSERT INTO hits SELECT seq FROM seq_1_to_9000")
+    for host in site.hosts:
+        as_root(site, host, RULES.format("STRICT_REPLICATION", "ON"))
+    with Orders(site, pause_s=0.05) as orders:
+        sql(site, "DELETE FROM hits ORDER BY at DESC")
+        seconds_until(lambda: "a large transaction on table `hits`" in describe(site.status()))
+        sql(site, "DROP TABLE hits")
+    site.ready(300)
+    assert orders.lost == set()
+
+
+def test_a_replica_that_cannot_keep_up_stands_aside(
+    site: LabCluster, measured: Measured, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writer, lab = site.leader("galera"), site.lab.plan.name
+    host = next(each for each in "cb" if each != writer)
+    monkeypatch.setattr(slow_disk, "WRITES_PER_S", 20)
+    load = "BEGIN NOT ATOMIC FOR i IN 1 .. 4000 DO INSERT INTO orders VALUES (); END FOR; END"
+    with Orders(site) as orders:
+        slow_disk.slow(lab, host)
+        try:
+            begun_s = time.monotonic()
+            assert sql(site, f"DELIMITER //\n{load}//") == ""
+            measured("4,000 commits took (s)", took_s := time.monotonic() - begun_s)
+        finally:
+            slow_disk.free(lab, host)
+        measured("healthy by itself after (s)", site.ready(180))
+    said = site.inside(host, "journalctl", "--no-pager", "--output=cat", "--since=-5min", "-u", STATUS_UNIT)
+    measured("the member said", said.strip().splitlines()[-3:])
+    measured("longest time without an order (s)", orders.longest_gap_s)
+    assert "cannot keep up: desyncing" in said
+    assert orders.lost == set()
+    with measured.in_time():
+        # At its pace they would take minutes.
+        assert took_s < 60

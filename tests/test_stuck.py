@@ -1,0 +1,122 @@
+"""A member that is alive and stuck: how a sick disk is noticed, who may stand aside, and what `status` says."""
+
+import json
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.galera.readings import read_member
+from holdfast.components.galera.service import stuck
+from holdfast.components.galera.service.roles import role_of, server_status, should_claim
+from holdfast.components.galera.service.run import disk_limits
+from holdfast.components.galera.service.state import MemberState, sparse
+from holdfast.components.galera.service.stuck import Act, Signs, is_spare, pausing, remedy
+from holdfast.components.galera.service.survey import long_change
+from holdfast.components.postgres.service.guard import obstacle
+from holdfast.host import disks
+from holdfast.host.waiting import holds_within
+from holdfast.model.probes import Output, State
+
+WELL = MemberState("runs", "replica", state=4, members=("a", "b", "c"))
+SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")
+
+
+def test_a_disk_is_stalled_after_eight_seconds_without_a_quick_write(tmp_path: Path) -> None:
+    disk = disks.DiskMonitor(tmp_path)
+    for second in range(8):
+        disk.tick(second)
+    assert (disk.fault(), "7 s" in disk.fault(disks.DOUBT_S)) == ("", True)
+    disk.tick(8)
+    assert "8 s" in disk.fault()
+    disk.start()
+    assert holds_within(lambda: not disk.fault(), 10)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_machine_that_was_paused_does_not_blame_its_disk(tmp_path: Path) -> None:
+    disk = disks.DiskMonitor(tmp_path / "not" / "there")
+    disk.tick(0)
+    disk.tick(3600)
+    assert disk.fault(disks.DOUBT_S) == ""
+
+
+def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
+    full_s = time.monotonic() + 0.2
+    with pytest.raises(disks.NoRoom, match="full"):
+        disks.run_backup(SLEEP, 60, lambda: "full" if time.monotonic() > full_s else "")
+    assert time.monotonic() - full_s < 10
+    assert disks.run_backup(("false",), 60, lambda: "").exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("signs", "act"),
+    [
+        (Signs(), Act.NOTHING),
+        (Signs(disk="full", writes=True), Act.KILL),
+        (Signs(silent_s=11), Act.NOTHING),
+        (Signs(silent_s=12), Act.KILL),
+        (Signs(pausing_s=2.9), Act.NOTHING),
+        (Signs(pausing_s=3), Act.DESYNC),
+        (Signs(pausing_s=7), Act.DESYNC),
+        (Signs(pausing_s=7, desynced_s=1), Act.NOTHING),
+        (Signs(pausing_s=7, desynced_s=4), Act.KILL),
+        (Signs(pausing_s=3, writes=True), Act.NOTHING),
+        (Signs(pausing_s=7, writes=True), Act.KILL),
+        (Signs(desynced_s=3600, caught_up_s=1), Act.NOTHING),
+        (Signs(desynced_s=9, caught_up_s=5), Act.RESYNC),
+        (Signs(caught_up_s=5), Act.NOTHING),
+    ],
+)
+def test_the_mildest_remedy_comes_first(signs: Signs, act: Act) -> None:
+    assert remedy(signs)[0] is act
+
+
+@pytest.mark.parametrize(("of_ten", "acts"), [(10, True), (9, True), (7, False), (1, False)])
+def test_flow_control_counts_when_it_lasts_most_of_the_time(of_ten: int, acts: bool) -> None:
+    levels = [0.0]
+    for step in range(300):
+        levels.append(pausing(levels[-1], step % 10 < of_ten, 0.2))
+    assert (max(levels) >= stuck.PAUSING_S) is acts
+
+
+def test_only_who_leaves_a_healthy_quorum_stands_aside() -> None:
+    assert is_spare("c", "abc", 0, [WELL, WELL])
+    assert is_spare("c", "abc", 1, [WELL])
+    assert not is_spare("c", "abc", 0, [WELL]), "one does not answer"
+    assert not is_spare("c", "ac", 0, [WELL]), "half is no quorum"
+    assert not is_spare("c", "c", 0, [])
+    assert not is_spare("c", "abc", 0, [WELL, replace(WELL, trouble="holds up all writes")])
+    assert not is_spare("c", "abc", 0, [WELL, replace(WELL, role="")])
+    assert not is_spare("c", "abc", 0, [replace(WELL, members=("a", "b"))] * 2), "it is out already"
+
+
+def test_a_desynced_member_neither_serves_nor_becomes_the_writer() -> None:
+    status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "2"}
+    donor, desynced = (server_status(status | {"wsrep_desync": each}, "bc", "a") for each in ("OFF", "ON"))
+    assert (role_of("b", donor), should_claim(donor)) == ("replica", True)
+    assert (role_of("b", desynced), should_claim(desynced)) == ("", False)
+
+
+def test_status_says_what_all_wait_for_and_no_value() -> None:
+    assert long_change(["ALTER TABLE `app`.big ADD x CHAR(9) DEFAULT 'secret' copy"]) == "ALTER TABLE `app`.big"
+    assert long_change(["ALTER USER app IDENTIFIED BY 'secret'"]) == ""
+    applying = long_change(["", "Delete_rows_log_event::find_row(-1) on table `visits`"])
+    reading = read_member(Output(0, json.dumps(sparse(replace(WELL, applying=applying))), ""))
+    assert (reading.state, reading.role) == (State.DEGRADED, "replica")
+    assert reading.reason == "all writes wait while it applies a large transaction on table `visits`"
+
+
+def test_what_grows_beside_the_data_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:
+    assert disk_limits(10**10, "") == [f"--max_binlog_total_size={10**9}", f"--max_tmp_total_space_usage={10**9}"]
+    assert disk_limits(10**12, "max_tmp_total_space_usage = 5\n") == [f"--max_binlog_total_size={2**32}"]
+
+
+def test_a_leader_of_postgres_steps_down_only_for_a_replica_that_streams() -> None:
+    leader = {"name": "a", "role": "leader", "state": "running"}
+    replica = {"name": "b", "role": "quorum_standby", "state": "streaming"}
+    assert obstacle({"members": [leader, replica]}) == ""
+    assert "paused" in obstacle({"members": [leader, replica], "pause": True})
+    assert "no replica" in obstacle({"members": [leader, replica | {"state": "stopped"}]})
