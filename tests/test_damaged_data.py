@@ -93,18 +93,18 @@ def test_damaged_files_of_a_repository_are_found(repository: Path) -> None:
 
 
 def test_without_its_config_a_repository_gets_it_back(repository: Path) -> None:
-    assert repair.keep_spare(repository)
+    assert repair.keep_spare(repository, repair.SPARE)
     (repository / "config").write_text("")
     for key in (repository / "keys").iterdir():
         key.unlink()
-    assert repair.keep_spare(repository)
+    assert repair.keep_spare(repository, repair.SPARE)
     assert (repository / "config").read_text() == "config"
     assert len(list((repository / "keys").iterdir())) == 1
 
 
 def test_a_repository_that_was_just_being_made_is_made_anew(repository: Path) -> None:
     (repository / "config").unlink()
-    assert not repair.keep_spare(repository)
+    assert not repair.keep_spare(repository, repair.SPARE)
     assert not (repository / "keys").exists()
 
 

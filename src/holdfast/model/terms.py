@@ -152,12 +152,16 @@ class ArchiveTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class KeptFilesTerms(Terms):
-    """Files that belong into backups: whose they are, in which ``folders``, and the system user who owns them."""
+    """Files that belong into backups: whose they are, in which ``folders``, and the system user who owns them.
+
+    ``shared``: those of the folders that are the same on all hosts.
+    """
 
     kind: ClassVar[str] = "kept-files"
     application: str
     folders: tuple[str, ...]
     user: str
+    shared: tuple[str, ...] = ()
 
 
 class SavedFilesTerms(Terms):

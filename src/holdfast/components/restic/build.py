@@ -1,7 +1,7 @@
 """What saves the files of a host, and what lets other hosts save theirs here."""
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from holdfast.components.restic.spec import has_database, looked_after, owners, storages
 from holdfast.components.restic.state import SEALED
@@ -22,7 +22,9 @@ PORT, INNER_PORT = 8433, 8434
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
-KEY = "backup/files"
+KEY, STORE_KEY = "backup/files", "backup/databases"
+# The repository of databases: on a host inside that of files, for one server to have both; elsewhere beside it.
+STORE = "databases"
 KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
@@ -65,6 +67,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
+        *(_store_key() if _opens_stores(context) else ()),
         *_certificates(host, keeps),
         *(part for each in every for part in _storage(each)),
         _settings(context, every),
@@ -75,6 +78,18 @@ def build(context: Context) -> tuple[Part, ...]:
         *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),
         *map(_first_files, owners(context.spec, host)),
     )
+
+
+def _opens_stores(context: Context) -> bool:
+    """Tell whether a host makes or keeps backups of databases. One that only has files gets no key to them."""
+    spec = context.spec
+    any_database = any(has_database(spec, host.name) for host in spec.hosts)
+    return has_database(spec, context.host.name) or (any_database and bool(looked_after(context)))
+
+
+def _store_key() -> Iterable[Part]:
+    yield Secret(STORE_KEY, length=48, kept=KEY_IS_KEPT)
+    yield File(f"{FOLDER}/{STORE}.key", value(STORE_KEY), mode=0o600, sensitive=True)
 
 
 def _first_files(name: str) -> Step:
@@ -105,21 +120,30 @@ def _storage(each: Repository) -> Iterable[Part]:
 def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     host = context.host.name
     kept = looked_after(context)
+    places = [
+        {"place": each.place, "kept": each in kept, "here": each.host == host}
+        | _way(context.spec, each, host, kept=each in kept)
+        for each in every
+    ]
+    applications = (each.offer.terms for each in context.bound(KeptFilesTerms))
     text = {
         "host": host,
         "days": retention_days(BackupOptions.of(context.layer).keep),
-        "places": [
-            {"place": each.place, "kept": each in kept, "here": each.host == host}
-            | _way(context.spec, each, host, kept=each in kept)
-            for each in every
-        ],
+        "places": places,
+        "stores": list(map(_store, places)) if _opens_stores(context) else [],
         "applications": {
-            each.offer.terms.application: {"folders": each.offer.terms.folders, "user": each.offer.terms.user}
-            for each in context.bound(KeptFilesTerms)
+            each.application: {"folders": each.folders, "user": each.user, "shared": each.shared}
+            for each in applications
         },
     }
     content = json.dumps(text, indent=1, sort_keys=True) + "\n"
     return File(f"{FOLDER}/files.json", content, mode=0o600)
+
+
+def _store(place: Mapping[str, object]) -> dict[str, object]:
+    """Return the repository of databases in the place of one for files."""
+    folder = str(place["repository"]).removesuffix("/files").removesuffix("/")
+    return {**place, "repository": f"{folder}/{STORE}", "state": "", "is_store": True}
 
 
 def _way(spec: Spec, each: Repository, host: str, kept: bool) -> dict[str, object]:

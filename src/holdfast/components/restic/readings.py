@@ -9,6 +9,8 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned, by_code
 
 DAMAGED = "/var/lib/restic/damaged"
+# A backup has shrunk when it has less than this share of the files of one before, which had at least so many.
+SHRUNK_SHARE, MANY_FILES = 0.1, 10
 
 
 def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Reading:
@@ -53,6 +55,10 @@ def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
     if first:
         # Nobody waits for it: it may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
+    for name, (files, most) in answer["note"].get("counts", {}).items():
+        if most >= MANY_FILES and files < most * SHRUNK_SHARE:
+            what = f"the newest backup of {name} has {files} files, one of this week had {most}"
+            yield Code.BACKUP_SHRUNK, f"{what}: if they are lost, holdfast restore --layer {name} --missing --to TIME"
     if number := answer.get("damaged"):
         moved = f"{number} damaged files of the local repository were moved to {DAMAGED}"
         yield Code.DATA_QUARANTINED, f"{moved}; new backups are intact. Delete that folder to clear this warning"

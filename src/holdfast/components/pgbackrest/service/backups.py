@@ -1,22 +1,25 @@
 """Backups into the repositories that this host serves: which kind is due, making it, and verifying it."""
 
 import re
+import shutil
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from holdfast.host import locks, records
+from holdfast.host import disks, locks, records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S, is_backup_due, is_due, retry_at
 
 from .cluster_state import upload_state
 from .engine import (
     OWN,
+    PGBACKREST,
     SPOOL,
     STANZA_TIMEOUT_S,
     Info,
+    checked,
     current_backups,
     info,
     newest_end,
@@ -160,6 +163,21 @@ def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress
         return replace(known, why=str(error), again=retry_at(begun, time.time(), was_retry=bool(known.why)))
 
 
+def within_room(path: Path, stanza: str, number: int, *words: str) -> None:
+    """Run a backup; one that would fill this host's disk is cut off and removed. Raises Failed."""
+    options = settings(OWN)["global"]
+    folder = None if f"repo{number}-type" in options else Path(options[f"repo{number}-path"])
+    argv = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words)
+    try:
+        checked(disks.run_backup(argv, DATA_TIMEOUT_S, lambda: disks.refuses_backups(folder) if folder else ""))
+    except disks.NoRoom:
+        # A backup gets its manifest last. No other one runs: we hold the lock.
+        for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
+            if not (each / "backup.manifest").exists():
+                shutil.rmtree(each, ignore_errors=True)
+        raise
+
+
 def back_up(stanza: str, number: int, kind: str) -> None:
     """Make one backup, and first the stanza if the repository has none. Raises Failed."""
     if not any(found["archive"] for found in info(OWN, stanza, number)):
@@ -170,7 +188,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
         reachable_settings(OWN, stanza).write(file, space_around_delimiters=False)
         file.flush()
         try:
-            pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
+            within_room(Path(file.name), stanza, number, *argv)
         except Failed as error:
             if "do not match stanza" in str(error):
                 # The database was initialised again. The backups of the old one expire like any others.
@@ -180,5 +198,5 @@ def back_up(stanza: str, number: int, kind: str) -> None:
                 argv = ("--backup-standby=n", *argv)
             else:
                 raise
-            pgbackrest(Path(file.name), stanza, *argv, timeout_s=DATA_TIMEOUT_S)
+            within_room(Path(file.name), stanza, number, *argv)
     print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)

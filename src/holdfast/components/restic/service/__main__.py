@@ -5,6 +5,7 @@ restic-files upkeep         the same where one is due; fails when a repository d
                             Applies the retention to the repositories that this host keeps
 restic-files check          verify those repositories, once a week
 restic-files mend           repair what dead processes and power cuts have left in the repository on this host
+restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
 restic-files list           the backups in every repository, as JSON
 restic-files state          upload the cluster's sealed state to the storages that this host keeps, if it is new
 restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: take a repository
@@ -19,6 +20,7 @@ restic-files bring REPOSITORY ID NAME   print one of these
 
 import argparse
 import sys
+from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.errors import Failed
@@ -28,11 +30,13 @@ from .cluster_state import upload_state
 from .progress import exclusive
 from .repair import repair
 from .restoring import first, restore
+from .room import serve
 from .settings import settings
 from .streams import download, list_streams, upload
 
 ARGUMENTS = {
     **dict.fromkeys(("run", "upkeep", "check", "mend", "list", "state"), ()),
+    "serve": ("folder",),
     "first": ("application",),
     "restore": ("application", "target"),
     "keep": ("repository", "owner", "what", "name"),
@@ -64,6 +68,8 @@ def main(given: argparse.Namespace) -> None:
         print(records.text(list_streams(given.owner)))
     elif given.verb == "bring":
         download(given.repository, given.id, given.name)
+    elif given.verb == "serve":
+        sys.exit(serve(Path(given.folder), given.command))
     elif given.verb == "list":
         print(records.text(list_backups()))
     elif chore := {"check": verify_if_due, "mend": repair, "state": upload_state}.get(given.verb):

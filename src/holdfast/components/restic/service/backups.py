@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -12,8 +13,9 @@ from holdfast.model.backup_schedule import HOUR_S, WEEK_S, is_due
 
 from .progress import ROOT, is_known, progress, record
 from .repair import repair
-from .repository import LONG_LOCK_WAIT, exists, listings, prepare, restic
+from .repository import LONG_LOCK_WAIT, Snapshot, exists, listings, prepare, restic
 from .retention import expire
+from .room import refusal
 from .settings import Repository, settings
 
 UNIT = "restic-upkeep.service"
@@ -37,12 +39,24 @@ def back_up(names: Sequence[str], repositories: Sequence[Repository], *tags: str
     return failures
 
 
+def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
+    """Return how many files each application has in a host's newest backup, and the most within a week."""
+    own = [each for each in found if each.application and each.host == host and not each.undo]
+    recent = [each for each in own if now - each.ended < WEEK_S]
+    return {
+        name: (files, max(each.files for each in recent if each.application == name))
+        for name, files in {each.application: each.files for each in recent}.items()
+    }
+
+
 def back_up_all(repositories: Sequence[Repository]) -> dict[str, str]:
     """Back up all applications of this host, and record the outcome. Returns the failures, by repository."""
     begun = time.time()
     failures = back_up(list(filter(is_known, settings().applications)), repositories, wait=LONG_LOCK_WAIT)
     made = {each.place: begun for each in repositories if each.place not in failures}
     record(at=begun, newest=progress().newest | made, wrong=failures)
+    for listing in listings([each for each in repositories if each.place in made and settings().applications][:1]):
+        record(counts=counts(listing.snapshots, settings().host, time.time()))
     return failures
 
 
@@ -50,9 +64,15 @@ def upkeep() -> dict[str, str]:
     """Make the hourly backups that are due, and apply the retention. Returns the failures. Raises Failed."""
     repair()
     newest, every = progress().newest, settings().places
+    for store in settings().stores:
+        # First: the backups of databases wait for this. Their own hosts report a store that does not answer.
+        with suppress(Failed):
+            if store.kept:
+                prepare(store)
     failures = back_up_all([each for each in every if is_due(time.time(), newest.get(each.place, 0), HOUR_S)])
-    for repository in every:
-        if repository.kept and repository.place not in failures:
+    for repository in (*every, *settings().stores):
+        # One that is full gets room this way.
+        if repository.kept and (repository.place not in failures or refusal(repository)):
             expire(repository)
     return failures
 
@@ -74,12 +94,12 @@ def read_checks() -> dict[str, RestoreTest]:
 
 def verify_if_due() -> None:
     """Verify the repositories that this host keeps, once a week."""
-    for repository in settings().places:
-        previous = read_checks().get(repository.place, RestoreTest())
+    for repository in (*settings().places, *settings().stores):
+        previous = read_checks().get(repository.name, RestoreTest())
         try:
             if repository.kept and is_due(time.time(), previous.at, WEEK_S) and exists(repository):
                 result = attempt(partial(verify, repository), previous)
-                records.write(CHECKS, read_checks() | {repository.place: result})
+                records.write(CHECKS, read_checks() | {repository.name: result})
         except Failed as error:
             # Not damage: the backups report a repository that does not answer, and the next hour tries again.
             print(error)

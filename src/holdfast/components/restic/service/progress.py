@@ -23,7 +23,7 @@ class Progress:
 
     By repository: when its ``newest`` backup began, what went ``wrong``, when it was ``thinned`` (pruned).
     By application: when its last restore saved the state to ``undo`` to, and when it was ``restored``.
-    ``unfinished``: the application whose restore was interrupted.
+    ``unfinished``: the application whose restore was interrupted. ``counts``: see `backups.counts`.
     """
 
     at: float = 0
@@ -33,6 +33,7 @@ class Progress:
     undo: dict[str, float] = field(default_factory=dict)
     restored: dict[str, float] = field(default_factory=dict)
     unfinished: str = ""
+    counts: dict[str, tuple[int, int]] = field(default_factory=dict)
 
 
 def progress() -> Progress:

@@ -25,7 +25,7 @@ NAME = re.compile("[0-9a-f]{64}")
 
 def repair() -> None:
     """Put aside what is damaged in the repository kept here, and remove locks of dead processes."""
-    for repository in settings().places:
+    for repository in (*settings().places, *settings().stores):
         root = Path(repository.repository)
         if repository.here and root.is_dir() and any(root.iterdir()):
             try:
@@ -37,34 +37,37 @@ def repair() -> None:
 
 def repair_one(repository: Repository, root: Path) -> None:
     """Repair one repository. Raises Failed."""
+    owed, spare = (
+        each.with_name(f"{each.name}-databases") if repository.is_store else each for each in (OWED, SPARE)
+    )
     for file in damaged(root):
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
-            files.replace(OWED, "")
+            files.replace(owed, "")
         put_aside(file)
-    if not keep_spare(root):
+    if not keep_spare(root, spare):
         return
     remove_stale_locks(repository)
-    if OWED.exists():
+    if owed.exists():
         # Else new backups would count on data that are gone, and old ones could not be removed.
         restic(repository, SHORT_LOCK_WAIT, "repair", "index")
         restic(repository, SHORT_LOCK_WAIT, "repair", "snapshots", "--forget")
-        OWED.unlink(missing_ok=True)
+        owed.unlink(missing_ok=True)
 
 
-def keep_spare(root: Path) -> bool:
+def keep_spare(root: Path, spare: Path) -> bool:
     """Have a second copy of the config and the keys, or use it; return whether the repository has them."""
     config, keys = root / "config", root / "keys"
     whole = config.exists() and config.stat().st_size > 0 and any(keys.glob("*"))
-    if whole and not SPARE.exists():
-        fresh = SPARE.with_suffix(".new")
+    if whole and not spare.exists():
+        fresh = spare.with_suffix(".new")
         shutil.rmtree(fresh, ignore_errors=True)
         shutil.copytree(keys, fresh / "keys")
         shutil.copy2(config, fresh)
-        files.move(fresh, SPARE)
-    elif not whole and SPARE.exists():
-        print(f"{config} or its keys were damaged: they are back from {SPARE}")
-        shutil.copytree(SPARE, root, dirs_exist_ok=True)
+        files.move(fresh, spare)
+    elif not whole and spare.exists():
+        print(f"{config} or its keys were damaged: they are back from {spare}")
+        shutil.copytree(spare, root, dirs_exist_ok=True)
         files.flush(root)
         return True
     elif not whole and not any((root / "snapshots").glob("*")):

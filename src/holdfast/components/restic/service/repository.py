@@ -8,17 +8,20 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import commands
+from holdfast.host import commands, disks
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
+from .room import refusal
 from .settings import Repository
 
-ENGINE, KEY, CACHE = "restic", "/etc/restic/key", "/var/cache/restic"
+ENGINE, CACHE = "restic", "/var/cache/restic"
+KEY, STORE_KEY = "/etc/restic/key", "/etc/restic/databases.key"
 CONNECT_TIMEOUT_S, QUERY_TIMEOUT_S = 3, 15
 # Another host initialises the repository right after its first start.
 INIT_TIMEOUT_S = 60
@@ -61,6 +64,7 @@ class Snapshot:
     what: str = ""
     name: str = ""
     words: dict[str, str] = field(default_factory=dict)
+    files: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +85,19 @@ def run(
 ) -> commands.Result:
     """Run restic; ``by``: what runs it. Raises Failed without an answer, NoRepositoryError, LockedError."""
     check_reachable(repository)
-    key = "--insecure-no-password" if repository.sealed else f"--password-file={KEY}"
+    key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
+    key = "--insecure-no-password" if repository.sealed else key
     argv = (*by, ENGINE, "--repo", repository.repository, key, f"--cache-dir={CACHE}", *repository.options, *words)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
-    result = commands.run(argv, timeout_s, env=os.environ | repository.environment | secrets, stdout=stdout)
+    options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
+    try:
+        result = (
+            disks.run_backup(argv, timeout_s, partial(refusal, repository), **options)
+            if "backup" in words
+            else commands.run(argv, timeout_s, **options)
+        )
+    except disks.NoRoom as error:
+        raise disks.NoRoom(f"{repository.place}: {error}") from None
     if result.timed_out:
         raise TimedOut(f"{repository.place} does not answer")
     if result.exit_code == NO_REPOSITORY:
@@ -191,7 +204,9 @@ def snapshot_of(found: dict[str, Any]) -> Snapshot:
     sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
     snapshot = Snapshot(found["short_id"], found["hostname"], begun, ended, paths, *sizes)
     if "=" not in tags[0]:
-        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:])
+        return replace(
+            snapshot, application=tags[0], undo=UNDO in tags[1:], files=summary.get("total_files_processed", 0)
+        )
     words = dict(tag.partition("=")[::2] for tag in tags)
     return replace(
         snapshot, of=words.pop("of", ""), what=words.pop("what", ""), name=paths[0].lstrip("/"), words=words

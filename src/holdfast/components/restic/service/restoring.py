@@ -6,7 +6,7 @@ import re
 import shutil
 import stat
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path, PurePath
@@ -40,7 +40,8 @@ def first(name: str, may_be_empty: bool = False) -> None:
     lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
     if lacking and (found := last_backup(name, may_be_empty)):
         mark(name, *lacking)
-        restore_folders(*found, replace(own, folders=lacking), missing=False)
+        for repository, backup, part in parts_of(name, found, replace(own, folders=lacking), time.time()):
+            restore_folders(repository, backup, part, missing=False)
         print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}")
     mark(name)
     start_upkeep()
@@ -63,20 +64,36 @@ def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | 
 
 
 def newest_of(
-    name: str, answers: Iterable[Listing], before: float, undo: bool = False
+    name: str, answers: Iterable[Listing], before: float, undo: bool = False, own: bool = False
 ) -> tuple[Repository, Snapshot] | None:
-    """Return the newest backup of an application on this host that began before a time, and its repository.
+    """Return the newest backup of an application that began before a time, and its repository.
 
-    ``undo``: only backups of what a restore has replaced; else only the others.
+    ``undo``: only backups of what a restore has replaced; else only the others. ``own``: only those of this host;
+    else also those of its shared folders, which another host may have made before the hosts changed.
     """
-    wanted = (name, settings().host, undo)
+    host, known = settings().host, settings().applications.get(name)
+    shared = set(known.shared if known else ())
     found = (
         (listing.repository, each)
         for listing in answers
         for each in listing.snapshots
-        if (each.application, each.host, each.undo) == wanted and each.begun <= before
+        if (each.application, each.undo) == (name, undo) and each.begun <= before
+        if each.host == host or (not own and shared.intersection(each.paths))
     )
     return max(found, key=lambda pair: pair[1].begun, default=None)
+
+
+def parts_of(
+    name: str, found: tuple[Repository, Snapshot], own: Application, before: float
+) -> Iterator[tuple[Repository, Snapshot, Application]]:
+    """Yield which folders come from which backup: from that of another host only the shared ones."""
+    if found[1].host == settings().host:
+        yield (*found, own)
+        return
+    yield (*found, replace(own, folders=tuple(each for each in own.folders if each in own.shared)))
+    local = tuple(each for each in own.folders if each not in own.shared)
+    if local and (mine := newest_of(name, listings(settings().places), before, found[1].undo, own=True)):
+        yield (*mine, replace(own, folders=local))
 
 
 def restore(name: str, target: str, missing: bool) -> None:
@@ -101,7 +118,8 @@ def restore(name: str, target: str, missing: bool) -> None:
             finish(name, f"the files of {name} are those of {utc(backup.begun)} already")
             return
         record(undo=undo | {name: time.time()}, unfinished=name)
-    restore_folders(repository, backup, own, missing)
+    for each in parts_of(name, found, own, until):
+        restore_folders(*each, missing)
     mark(name)
     finish(name, f"the files of {name} are those of {utc(backup.begun)}, from {repository.place}")
 
@@ -115,7 +133,9 @@ def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
     failures = back_up((name,), every, UNDO, wait=SHORT_LOCK_WAIT)
     if len(failures) == len(every) and not missing:
         raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
-    found = None if repository.place in failures else newest_of(name, listings([repository]), time.time(), undo=True)
+    found = (
+        None if repository.place in failures else newest_of(name, listings([repository]), time.time(), True, own=True)
+    )
     return found[1] if found else None
 
 

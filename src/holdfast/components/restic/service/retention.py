@@ -1,32 +1,85 @@
-"""Retention: which backups of files, and which streams of databases, have expired; and pruning them."""
+"""Retention: which backups of files, and which streams of databases, have expired; and pruning them.
+
+Clients write the times of their snapshots, and one may be an intruder's. So a snapshot whose time is not that of its
+arrival replaces no other one.
+"""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 
-from holdfast.model.backup_schedule import DAY_S, is_due
+from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due
 
 from .progress import progress, record
 from .repository import LONG_LOCK_WAIT, Snapshot, restic, snapshots
+from .room import refusal
 from .settings import Repository, settings
 from .streams import FULL
 
 # Every backup of files is kept for this long, and then one a day for the rest of the retention.
-KEEP_ALL_WITHIN = "2d"
+KEEP_ALL_S = 2 * DAY_S
+# By so much the clocks of two hosts may differ.
+SKEW_S = HOUR_S
 
 
 def expire(repository: Repository) -> None:
-    """Forget expired streams; once a day also forget expired backups of files, and free the room. Raises Failed."""
-    found, days, pruned = snapshots(repository), settings().days, progress().thinned
-    if old := expired_streams(found, time.time() - days * DAY_S):
+    """Forget expired snapshots; free the room once a day, and whenever it is short. Raises Failed."""
+    now, found, pruned = time.time(), snapshots(repository), progress().thinned
+    if old := expired(found, arrivals(repository), now, settings().days * DAY_S, is_store=repository.is_store):
         restic(repository, LONG_LOCK_WAIT, "forget", "--quiet", *old)
-    if not is_due(time.time(), pruned.get(repository.place, 0), DAY_S):
-        return
-    # Without a tag the policy would apply to the streams, too.
-    if tags := sorted({f"--tag={each.application}" for each in found if each.application}):
-        policy = ("--keep-within", KEEP_ALL_WITHIN, "--keep-within-daily", f"{days}d")
-        restic(repository, LONG_LOCK_WAIT, "forget", "--quiet", "--group-by", "host,tags", *tags, *policy)
-    restic(repository, LONG_LOCK_WAIT, "prune", "--quiet")
-    record(thinned=pruned | {repository.place: time.time()})
+    if refusal(repository):
+        # Repacking would need room first.
+        restic(repository, LONG_LOCK_WAIT, "prune", "--quiet", "--max-repack-size=0")
+    elif is_due(now, pruned.get(repository.name, 0), DAY_S):
+        restic(repository, LONG_LOCK_WAIT, "prune", "--quiet")
+        record(thinned=pruned | {repository.name: now})
+
+
+def arrivals(repository: Repository) -> dict[str, float]:
+    """Return when each snapshot of a repository on this host arrived, by its short id; nothing for another one."""
+    found = Path(repository.repository, "snapshots").glob("*") if repository.here else ()
+    return {each.name[:8]: each.stat().st_mtime for each in found}
+
+
+def expired(
+    found: Sequence[Snapshot], arrived: Mapping[str, float], now: float, keep_s: float, *, is_store: bool
+) -> list[str]:
+    """Return the ids of all snapshots that have expired. ``is_store``: the repository is that of databases."""
+    since = now - keep_s
+    true = [each for each in found if is_true(each, arrived.get(each.id, min(each.ended, now)))]
+    owners = {owner_of(each) for each in true}
+    # The times of a repository that was copied are all in doubt: its backups stay until there are newer ones.
+    doubted = [each for each in found if each not in true and owner_of(each) in owners]
+    # Earlier versions kept streams beside the files.
+    moved = [] if is_store else [each.id for each in true if each.of and each.ended < since - 2 * DAY_S]
+    return [
+        *expired_files(true, keep_s),
+        *(expired_streams(true, since) if is_store else moved),
+        *(each.id for each in doubted if arrived.get(each.id, now) < since),
+    ]
+
+
+def is_true(snapshot: Snapshot, arrived: float) -> bool:
+    """Tell whether the times of a snapshot fit that of its arrival."""
+    return snapshot.begun <= snapshot.ended + SKEW_S and abs(snapshot.ended - arrived) <= SKEW_S
+
+
+def owner_of(snapshot: Snapshot) -> tuple[str, ...]:
+    """Return what is the same in all snapshots that replace each other."""
+    return (snapshot.of,) if snapshot.of else (snapshot.application, snapshot.host, str(snapshot.undo))
+
+
+def expired_files(found: Iterable[Snapshot], keep_s: float) -> list[str]:
+    """Return the ids of expired backups of files. Ages count from their owner's newest one, which so always stays."""
+    every = sorted((each for each in found if each.application), key=lambda each: each.ended)
+    newest = {owner_of(each): each.ended for each in every}
+    daily = {(owner_of(each), each.ended // DAY_S): each.id for each in every}
+    return [
+        each.id
+        for each in every
+        if (age_s := newest[owner_of(each)] - each.ended) > KEEP_ALL_S
+        and (age_s > keep_s or daily[owner_of(each), each.ended // DAY_S] != each.id)
+    ]
 
 
 def expired_streams(found: Iterable[Snapshot], since: float) -> list[str]:

@@ -14,7 +14,8 @@ class Repository:
 
     ``secrets``: variable → file with its value. ``address``: where it listens. ``here``: it is on this host's disk.
     ``kept``: this host creates, prunes and verifies it. ``state``: the repository beside it for the cluster's state,
-    which is ``sealed`` already and so has no password.
+    which is ``sealed`` already and so has no password. ``is_store``: it is the second one of its place, which has the
+    backups of databases and a key of its own.
     """
 
     place: str
@@ -27,24 +28,32 @@ class Repository:
     secrets: dict[str, str] = field(default_factory=dict)
     state: str = ""
     sealed: bool = False
+    is_store: bool = False
+
+    @property
+    def name(self) -> str:
+        """What tells it from all others."""
+        return f"{self.place} (databases)" if self.is_store else self.place
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """The folders that are backed up, and the user who owns them."""
+    """The folders that are backed up, the user who owns them, and those of them that all hosts share."""
 
     folders: tuple[str, ...]
     user: str
+    shared: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``days``: the retention."""
+    """``days``: the retention. ``places``: for files. ``stores``: for databases, on hosts that may open them."""
 
     host: str
     days: int
     places: tuple[Repository, ...]
     applications: dict[str, Application]
+    stores: tuple[Repository, ...] = ()
 
 
 def settings() -> Settings:

@@ -1,6 +1,7 @@
 """Streams of databases that make their own backups: a full backup, or a binlog file, each as one snapshot."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from holdfast.host.errors import Failed
 
@@ -9,6 +10,8 @@ from .repository import LONG_LOCK_WAIT, SHORT_LOCK_WAIT, NoRepositoryError, chec
 from .settings import Repository, settings
 
 FULL = "full"
+# Before the id of a stream that an earlier version has put beside the files.
+EARLIER = "files:"
 
 
 def upload(place: str, owner: str, what: str, name: str, words: Iterable[str], command: Iterable[str]) -> None:
@@ -31,20 +34,28 @@ def upload(place: str, owner: str, what: str, name: str, words: Iterable[str], c
 def download(place: str, snapshot: str, name: str) -> None:
     """Print a stream. Raises Failed."""
     repository = repository_called(place)
-    checked(repository, run(repository, "dump", "--quiet", "--no-lock", snapshot, f"/{name}", stdout=None))
+    if snapshot.startswith(EARLIER):
+        repository = next(each for each in settings().places if each.place == place)
+    words = ("dump", "--quiet", "--no-lock", snapshot.removeprefix(EARLIER), f"/{name}")
+    checked(repository, run(repository, *words, stdout=None))
 
 
 def list_streams(owner: str) -> list[dict[str, object]]:
-    """Return the streams of a database in every repository."""
-    return [
-        {"place": each.repository.place, "kept": [s for s in each.snapshots if s.of == owner], "error": each.error}
-        for each in listings(settings().places)
-    ]
+    """Return the streams of a database in every place."""
+    stores = listings(settings().stores)
+    kept = {each.repository.place: [s for s in each.snapshots if s.of == owner] for each in stores}
+    errors = {each.repository.place: each.error for each in stores}
+    # Until the first full backup in a store: a cluster must not start empty beside those of an earlier version.
+    new = [place for place, own in kept.items() if not errors[place] and all(each.what != FULL for each in own)]
+    for each in listings([repository for repository in settings().places if repository.place in new]):
+        kept[each.repository.place] += [replace(s, id=EARLIER + s.id) for s in each.snapshots if s.of == owner]
+        errors[each.repository.place] = each.error
+    return [{"place": place, "kept": own, "error": errors[place]} for place, own in kept.items()]
 
 
 def repository_called(name: str) -> Repository:
     """Return a repository by its name. Raises Failed."""
-    for repository in settings().places:
+    for repository in settings().stores:
         if repository.place == name:
             return repository
     raise Failed(f"there is no repository {name}")

@@ -1,0 +1,112 @@
+"""No backup stops in silence, no stranger has one deleted, and nothing unimportant blocks an update."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from holdfast.components.galera.dump_loading import read
+from holdfast.components.galera.migrations import read_stall
+from holdfast.components.galera.service.catalog import Entry, lacks_binlog
+from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside, converted
+from holdfast.components.galera.service.state import RecoveryTarget
+from holdfast.components.patcher.service.apt import failed_vendors, old_kernels
+from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service.backups import counts
+from holdfast.components.restic.service.repository import Snapshot
+from holdfast.components.restic.service.retention import expired
+from holdfast.model.backup_schedule import DAY_S, HOUR_S
+from holdfast.model.dump import DumpError
+from holdfast.model.probes import Output
+from holdfast.model.warnings import Code
+
+NOW, KEEP_S = 1000 * DAY_S, 7 * DAY_S
+END = b"-- Dump completed\n"
+
+
+def made(name: str, age_s: float, **more: object) -> Snapshot:
+    return replace(Snapshot(name, "a", NOW - age_s, NOW - age_s, application="app"), **more)  # type: ignore[arg-type]
+
+
+def gone(true: list[Snapshot], forged: list[Snapshot], *, is_store: bool = False) -> list[str]:
+    arrived = {each.id: each.ended for each in true} | {each.id: NOW for each in forged}
+    return expired([*true, *forged], arrived, NOW, KEEP_S, is_store=is_store)
+
+
+def test_files_are_kept_hourly_then_daily_and_the_newest_always() -> None:
+    ages = {"new": 1, "hourly": 2 * HOUR_S, "evening": 3.1 * DAY_S, "morning": 3.9 * DAY_S, "old": 8 * DAY_S}
+    assert sorted(gone([made(*each) for each in ages.items()], [])) == ["morning", "old"]
+    assert gone([made("last", 99 * DAY_S)], []) == []
+
+
+def test_a_snapshot_with_a_forged_time_replaces_none() -> None:
+    true = [made("new", 1), made("daily", 3.9 * DAY_S)]
+    assert gone(true, [made("future", -99 * DAY_S), made("backdated", 3.1 * DAY_S)]) == []
+    full = made("full", HOUR_S, application="", of="galera", what="full")
+    forged = replace(full, id="forged", begun=NOW + 99 * DAY_S, ended=NOW - 9 * DAY_S)
+    assert gone([full], [forged], is_store=True) == []
+
+
+def test_a_repository_that_was_copied_keeps_its_only_backups() -> None:
+    assert expired([made("only", 99 * DAY_S)], {"only": NOW - 50 * DAY_S}, NOW, KEEP_S, is_store=False) == []
+
+
+def test_a_backup_with_far_fewer_files_is_named() -> None:
+    found = [made("long ago", 9 * DAY_S, files=9000), made("whole", DAY_S, files=500), made("empty", 1, files=0)]
+    seen = counts(found, "a", NOW)
+    assert seen == {"app": (0, 500)}
+    answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
+    warning = read_files(Output(0, json.dumps(answer), ""), saves=True).warnings[Code.BACKUP_SHRUNK]
+    assert "has 0 files, one of this week had 500" in warning
+
+
+def test_the_latest_state_is_not_one_before_a_gap() -> None:
+    base = Entry("b", "1", "all", "c", 10, 11, 0, 0, full=True, history="h", after=5)
+    later = replace(base, id="2", full=False, begun=50, after=20, upto=30)
+    assert lacks_binlog([base, later], base, RecoveryTarget("h"), 5)
+    assert not lacks_binlog([base], base, RecoveryTarget("h"), 5)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "DROP TABLE app.orders",
+        "DROP TABLE IF EXISTS `a`, `app`.`orders`",
+        "TRUNCATE app . orders",
+        "DELETE FROM app.t",
+    ],
+)
+def test_a_dump_cannot_name_the_live_database(statement: str) -> None:
+    with pytest.raises(DumpError, match="line 1 names a database"):
+        read([statement.encode() + b";\n" + END])
+    assert read([b"INSERT INTO t VALUES (1.5, 'a.b');\nINSERT INTO t SELECT 1.5;\n" + END]).rows == {"t": 2}
+
+
+def test_a_converted_table_is_innodb_and_has_a_key() -> None:
+    old = "CREATE TABLE `t` (\n  `id` int(11) NOT NULL{}\n) ENGINE=Aria DEFAULT CHARSET=latin1 PAGE_CHECKSUM=1"
+    new = "CREATE TABLE n (\n  `id` int(11) NOT NULL{}\n) ENGINE=InnoDB DEFAULT CHARSET=latin1"
+    assert converted(old.format(""), "n", has_key=True) == new.format("")
+    assert "`holdfast_row` bigint" in converted(old.format(""), "n", has_key=False)
+    numbered = converted(old.format(" AUTO_INCREMENT"), "n", has_key=False)
+    assert numbered == new.format(" AUTO_INCREMENT,\n  PRIMARY KEY (`id`)")
+    long = {beside(OLD, "x" * 63 + last) for last in "ab"}
+    assert list(map(len, long)) == [LONGEST_NAME] * 2
+
+
+def test_a_release_names_only_tables_that_take_long() -> None:
+    assert read_stall(Output(0, f"big\t{100 * 2**20}\nsmall\t65536\n", "")).reason.endswith("s for big (100 MB)")
+    assert "less than a second" in read_stall(Output(0, "", "")).reason
+
+
+def test_a_dead_source_of_a_vendor_holds_up_no_update_of_debian() -> None:
+    vendor, debian = "Err:4 http://vendor.test/apt stable InRelease\n  no answer\n", ["http://mirror.test/debian/"]
+    assert failed_vendors(vendor, debian) == ("http://vendor.test/apt",)
+    assert failed_vendors(vendor + "Err:1 http://mirror.test/debian trixie InRelease\n", debian) == ()
+    assert failed_vendors(vendor + "Err:2 http://new.test/s trixie-security InRelease\n", debian) == ()
+    assert failed_vendors(vendor, []) == (), "no list of Debian has ever come"
+
+
+def test_the_running_kernel_and_the_newest_other_one_stay() -> None:
+    kernels = [f"linux-image-6.12.{patch}+deb13-amd64" for patch in (9, 38, 43, 100)]
+    found = old_kernels(["linux-image-amd64", "bash", *kernels], "6.12.38+deb13-amd64")
+    assert found == [kernels[0], kernels[2]]
