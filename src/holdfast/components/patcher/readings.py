@@ -53,6 +53,8 @@ def _days_open(found: Mapping[str, Any], now_s: int) -> int:
 def _warnings(found: Mapping[str, Any], now_s: int) -> Iterator[Warned]:
     if (days := int(now_s - found["fetched_s"]) // DAY_S) >= STALE_DAYS:
         yield Code.PACKAGE_LISTS_STALE, f"the package lists are {days} days old: holdfast patch --check says why"
+    elif unknown := found.get("unknown"):
+        yield Code.PACKAGE_LISTS_STALE, f"{unknown}: apt-get update on that host says why"
     if found["since_s"]:
         days = _days_open(found, now_s)
         age = {0: "less than a day", 1: "1 day"}.get(days, f"{days} days")

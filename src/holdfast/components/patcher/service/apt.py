@@ -28,6 +28,9 @@ INSTALL = (
     # With a terminal of its own, dpkg would leave the process group that is ended when it hangs.
     *("-o", "Dpkg::Use-Pty=0"),
 )
+BOOT = Path("/boot")
+_KERNEL = re.compile(r"linux-image-(\d\S*?)(?:-unsigned)?")
+_FAILED_SOURCE = re.compile(r"^Err:\d+ (\S+) (\S+)", re.MULTILINE)
 _QUERY = "${db:Status-Status}\t${source:Package}\t${source:Version}\t${Package}\t${Version}\n"
 
 
@@ -47,8 +50,11 @@ def installed() -> list[Installed]:
     return [Installed(*fields) for status, *fields in rows if status not in ("config-files", "not-installed")]
 
 
-def fetch_lists() -> None:
-    """Fetch apt's lists. Raises Failed, also for a mirror that is away: old lists would read as "no updates"."""
+def fetch_lists() -> tuple[str, ...]:
+    """Fetch apt's lists; return the sources of others than Debian that have failed, which hold up no update.
+
+    Raises Failed for a mirror of Debian that is away: old lists would read as "no updates".
+    """
     with unflushed("fetching") as cut:
         # So would empty ones, and apt fetches none again while their index is the mirror's.
         for path in LISTS.glob("*_*") if cut else ():
@@ -58,7 +64,23 @@ def fetch_lists() -> None:
             done = commands.run(("apt-get", "update", "--quiet", "--error-on=any"), LOCKED_S)
             if done.ok or "Could not get lock" not in done.failure:
                 break
-        done.checked()
+        known = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian")
+        debian = () if done.ok else commands.output(known, COMMAND_TIMEOUT_S).split()
+        if not (skipped := failed_vendors(done.stdout, debian)):
+            done.checked()
+        return skipped
+
+
+def failed_vendors(said: str, debian: Sequence[str]) -> tuple[str, ...]:
+    """Return the sources that ``apt-get update`` says have failed; none if one of them is, or may be, Debian's.
+
+    ``debian``: the addresses from which lists of Debian have come.
+    """
+    failed = _FAILED_SOURCE.findall(said)
+    own = {each.rstrip("/") for each in debian}
+    if not own or any(uri.rstrip("/") in own or "-security" in suite for uri, suite in failed):
+        return ()
+    return tuple(sorted({uri for uri, _ in failed}))
 
 
 def upgrades(*options: str) -> tuple[tuple[Update, ...], tuple[str, ...]]:
@@ -79,12 +101,37 @@ def prepare(updates: Sequence[Update]) -> None:
     """Download the new versions and keep the present ones, while the host still serves. Raises Failed."""
     if removed := [each.name for each in updates if not each.new]:
         raise Failed(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
+    recover()
+    if any(_KERNEL.fullmatch(each.name) and not each.old for each in updates):
+        make_room_for_kernel()
     if updates:
         say("downloading the updates, and keeping the former versions")
         commands.output((*INSTALL, "--download-only", "--", *(each.pinned for each in updates)), DOWNLOAD_S)
     for each in updates:
         if each.old and not _kept(each).exists():
             _keep(each)
+
+
+def make_room_for_kernel() -> None:
+    """Remove old kernels, as unattended-upgrades would. Raises Failed if another one does not fit even so."""
+    automatic = commands.output(("apt-mark", "showauto"), COMMAND_TIMEOUT_S).split()
+    names = [each.name for each in installed()]
+    if old := [each for each in old_kernels(names, os.uname().release) if each in automatic]:
+        say(f"removing old kernels: {', '.join(old)}")
+        purge = ("apt-get", "purge", "--quiet", "--yes", "-o", f"DPkg::Lock::Timeout={LOCKED_S:.0f}", "--", *old)
+        # What depends on one, such as the package that brings new kernels, must not go with it.
+        if commands.output((*purge[:2], "--simulate", *purge[2:]), COMMAND_TIMEOUT_S).count("\nPurg ") == len(old):
+            commands.output(purge, DOWNLOAD_S)
+    # The new initrd is there twice for a moment.
+    needed = 2 * sum(each.stat().st_size for each in BOOT.glob(f"*-{os.uname().release}"))
+    if (free := shutil.disk_usage(BOOT).free) < needed:
+        raise Failed(f"a new kernel needs {needed >> 20} MB in {BOOT}, and {free >> 20} MB are free: make room there")
+
+
+def old_kernels(packages: Sequence[str], running: str) -> list[str]:
+    """Return the packages of all kernels but the running one and the newest other one."""
+    others = [each for each in packages if (found := _KERNEL.fullmatch(each)) and found[1] != running]
+    return sorted(others, key=lambda name: list(map(int, re.findall(r"\d+", name))))[:-1]
 
 
 def _kept(update: Update) -> Path:
@@ -106,7 +153,8 @@ def _keep(update: Update) -> None:
 
 
 def keep_only(updates: Sequence[Update]) -> None:
-    """Remove the former versions of earlier runs."""
+    """Remove the former versions of earlier runs, and downloads that newer ones have replaced."""
+    commands.run(("apt-get", "autoclean"), COMMAND_TIMEOUT_S)
     for path in set(KEPT.glob("*.deb")) - set(map(_kept, updates)):
         path.unlink()
 

@@ -18,11 +18,15 @@ Vulnerabilities = Mapping[str, Mapping[str, Any]]
 
 
 class OpenUpdates(NamedTuple):
-    """For `holdfast status`: when apt's lists were fetched, and since when each package lacks a security update."""
+    """For `holdfast status`: when apt's lists were fetched, and since when each package lacks a security update.
+
+    ``unknown``: which updates the last look could not find out.
+    """
 
     fetched_s: float
     since_s: Mapping[str, float]
     holes: Vulnerabilities
+    unknown: str = ""
 
 
 def _recorded() -> OpenUpdates:
@@ -33,8 +37,13 @@ def pending(names: Sequence[str] = (), everything: bool = False) -> Pending:
     """Return what patching would do: for some packages, for all, or else for security. Raises Failed."""
     # Lists that were never fetched get old from the first try on.
     save("open", _recorded())
-    apt.fetch_lists()
-    save("open", _recorded()._replace(fetched_s=time.time()))
+    try:
+        skipped = apt.fetch_lists()
+    except Failed:
+        save("open", _recorded()._replace(unknown="the package lists could not be fetched"))
+        raise
+    unknown = f"updates from {', '.join(skipped)} are left out, as its lists could not be fetched" if skipped else ""
+    save("open", _recorded()._replace(fetched_s=time.time(), unknown=unknown))
     newer, held, security = note_open()
     wanted = [each.pinned for each in newer if everything or each.name in (names or security)]
     return Pending(
@@ -61,7 +70,7 @@ def note_open() -> tuple[tuple[Update, ...], tuple[str, ...], set[str]]:
         security |= _superseded()
     known = _recorded()
     since_s = {name: known.since_s.get(name, time.time()) for name in sorted(security)}
-    save("open", OpenUpdates(known.fetched_s, since_s, vulnerable))
+    save("open", known._replace(since_s=since_s, holes=vulnerable))
     return newer, held, security
 
 
