@@ -22,6 +22,7 @@ from holdfast.model.parts import (
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
@@ -52,6 +53,8 @@ FINISH_S, STREAM_S = 300, 3600
 # What pages are made of: see nginx.conf.
 FILES = ("code", "picture", "unsaid")
 UPLOADS_BYTES, UPLOADS_MIN = 4 * 1024**3, 8
+# Bodies of up to this size fit into a tenth of the memory of a server with 2 GB.
+IN_MEMORY_BYTES = 128 * 1024**2
 UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 # So many reloads may have workers that finish at the same time.
 OLD_RELOADS = 4
@@ -78,6 +81,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
     reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
+    in_memory = largest_body_bytes(options) <= IN_MEMORY_BYTES
+    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, bodies_in_memory=in_memory)
     return (
         Package("nginx"),
         # So that no client takes all connections.
@@ -91,14 +96,19 @@ def build(context: Context) -> tuple[Part, ...]:
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
         File(RELOAD, reload, mode=0o755),
-        systemd_drop_in(UNIT, render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS)),
+        systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
 
 
 def _log_rotation() -> tuple[Part, ...]:
     """Return what limits the access log: visitors make it grow, on the disk of the database."""
-    words = {"file_mb": LOG_FILE_MB, "log": ACCESS_LOG.path, "settings": LOG_SETTINGS}
+    words = {
+        "file_mb": LOG_FILE_MB,
+        "log": ACCESS_LOG.path,
+        "settings": LOG_SETTINGS,
+        "tight": BACKUPS_REFUSED_PERCENT,
+    }
     return (
         Package("logrotate"),
         File(LOG_SETTINGS, render(__package__, "logrotate.j2", all_mb=LOGS_MB, user=USER, unit=UNIT, **words)),
@@ -170,9 +180,13 @@ def below(path: str) -> str:
 
 def uploads(options: NginxOptions) -> int:
     """Return how many large uploads one client may have under way: 4 GB of them, but some at least."""
+    return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client))
+
+
+def largest_body_bytes(options: NginxOptions) -> int:
+    """Return the size of the largest request; 4 GB where there is no limit."""
     found = re.fullmatch(r"(\d+)([kmg])", options.max_body_size)
-    largest = int(found[1]) * UNITS[found[2]] if found else UPLOADS_BYTES
-    return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest, options.connections_per_client))
+    return int(found[1]) * UNITS[found[2]] if found else UPLOADS_BYTES
 
 
 def anything(context: Context) -> str:
