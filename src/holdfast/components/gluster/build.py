@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from uuid import NAMESPACE_DNS, uuid5
 
+from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.folders import ROOT, mounted, own_part, owner, users
 from holdfast.model.parts import (
@@ -73,6 +74,8 @@ OPTIONS = {
     "server.keepalive-count": "3",
     "server.tcp-user-timeout": "5",
 }
+# With these on, whoever gets a lock may not see what the last holder wrote.
+CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "write-behind", "open-behind"))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -125,6 +128,7 @@ def _certificate(host: str) -> Iterator[Part]:
 def _facts(context: Context) -> str:
     """Return what the program must know: `service/facts.py` says what each word means."""
     layer, name = context.layer, context.spec.name
+    options = OPTIONS | dict.fromkeys(CACHES, "off" if FolderOptions.of(layer).locking else "on")
     facts = {
         "volume": layer.name,
         "own": context.host.name,
@@ -132,7 +136,7 @@ def _facts(context: Context) -> str:
         "copy": f"{BRICKS}/{layer.name}",
         "mounted": mounted(layer.name),
         # A site of one server has no replicas, and the engine refuses their options.
-        "options": {key: text for key, text in OPTIONS.items() if layer.hosts[1:] or not key.startswith("cluster.")},
+        "options": {key: text for key, text in options.items() if layer.hosts[1:] or not key.startswith("cluster.")},
     }
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 
@@ -162,7 +166,8 @@ def _mount(context: Context) -> Iterator[Part]:
     yield File(f"{UNITS}/{RELAY}@.service", render(__package__, "relay@.service.j2", program=PROGRAM, port=PORT))
     text = render(__package__, "relay.socket.j2", socket=SOCKET)
     yield from running_unit(listener, text)
-    text = render(__package__, "mount.service.j2", volume=volume, relay=listener, socket=SOCKET, path=mounted(volume))
+    words = {"volume": volume, "relay": listener, "socket": SOCKET, "path": mounted(volume)}
+    text = render(__package__, "mount.service.j2", locking=FolderOptions.of(context.layer).locking, **words)
     yield from running_unit(MOUNT, text)
 
 

@@ -35,13 +35,14 @@ def read_folder(output: Output, own: str) -> Reading:
         return Reading(State.DOWN, reason=why, facts=facts)
     if own and own not in near:
         return Reading(State.DEGRADED, reason="its own copy of the files is out of reach", facts=facts)
+    room = _room_warning(answer.get("used_percent", 0))
     paused = PAUSED if answer.get("paused") else ""
     if waiting and not far:
         why = paused or f"{waiting} files are being copied to a server that was away"
         return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
     if far:
         missing = f"the brick on {far[0]} is unreachable: if one more fails, no file can be read or written"
-        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing})
+        return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **room})
     if last.get("differing"):
         why = f"the copies of {last['differing']} files differ and none is known to be right: {last['example']}"
         remedy = f"delete or restore them, then: holdfast exec {own} -- systemctl start {SCRUB_UNIT}"
@@ -49,7 +50,7 @@ def read_folder(output: Output, own: str) -> Reading:
     if due.get("cause") == "unclean stop" and due["for_s"] < SCRUB_WAIT_S and not paused:
         return Reading(State.STARTING, reason=COMPARING, facts=facts, lasting=True)
     warnings = {Code.HEAL_PAUSED: paused} if paused else _durability_warning(answer) or _scrub_warning(due, last)
-    return Reading(State.OK, facts=facts, warnings={**warnings, **_room_warning(answer.get("used_percent", 0))})
+    return Reading(State.OK, facts=facts, warnings={**warnings, **room})
 
 
 def _room_warning(used_percent: float) -> Warnings:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from pydantic import Field
+
 from holdfast.model.component import Context
 from holdfast.model.folders import owner, users
 from holdfast.model.note import Note, Topic
@@ -16,7 +18,13 @@ SILENCE_S = 6.0
 
 
 class FolderOptions(Options):
-    """A shared folder has no options."""
+    """Options of a shared folder."""
+
+    locking: bool = Field(
+        default=False,
+        description="For applications that change a file in place under `flock`, such as a counter or a JSON list. "
+        "It switches the caches of each host off, so reading is slower. Without it, such changes get lost.",
+    )
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
