@@ -40,7 +40,8 @@ mkdir ".import-$2-$3"
 echo
 {_COUNT}"""
 _CLEAN = f'{_FOLDER}rm -rf ".import-$2-"*\n'
-# The new files take their place when all are there: what is in a folder of the same disk moves at once.
+# The new files take their place when all are there: what is in a folder of the same disk moves at once. The old
+# ones are deleted only after that.
 _TAKE = f"""{_FOLDER}new=.import-new
 rm -rf "$new"
 mkdir "$new"
@@ -48,9 +49,14 @@ trap 'rm -rf "$new"' EXIT
 tar -xof - -C "$new"
 rm "$new/{_LAST}"
 sync -f .
-find . -mindepth 1 -maxdepth 1 ! -name "$new" ! -name .released -exec rm -rf {{}} +
+trap - EXIT
+trap '' HUP PIPE TERM
+old=$(mktemp -d .import-old-XXXXXX)
+find . -mindepth 1 -maxdepth 1 ! -name '.import-*' ! -name .released -exec mv {{}} "$old" \\;
 find "$new" -mindepth 1 -maxdepth 1 -exec mv {{}} . \\;
+rmdir "$new"
 sync -f .
+rm -rf .import-old-*
 {_COUNT}"""
 
 
