@@ -247,7 +247,10 @@ def test_php_takes_uploads_as_large_as_the_edge_lets_pass(edge: str, size: str) 
 def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> None:
     files = php_files(PHP.replace("php: public", "php: public, files: [public/uploads]"))
     seen = "/opt/holdfast/app/current/public/uploads"
-    assert f"BindPaths=/var/lib/app/public/uploads:{seen}\n" in files["/etc/systemd/system/app.service"].content
+    assert (
+        f"BindPaths=-/run/app-folders/app/public+uploads.d:{seen}\n"
+        in files["/etc/systemd/system/app.service"].content
+    )
     # Jobs, migrations and `holdfast run` see them, too.
     assert ':"$directory/public/uploads"' in files["/usr/local/lib/holdfast/app-run"].content
     server = files["/etc/app/apache.conf"].content
@@ -280,7 +283,10 @@ def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
     text = text.replace("}\n  cache", own)
     files = php_files(text)
     assert 'DocumentRoot "/usr/share/wordpress"\n' in files["/etc/app/apache.conf"].content
-    assert "=/var/lib/app/media:/usr/share/wordpress/media\n" in files["/etc/systemd/system/app.service"].content
+    assert (
+        "=-/run/app-folders/app/media.d:/usr/share/wordpress/media\n"
+        in files["/etc/systemd/system/app.service"].content
+    )
     settings = files["/etc/wordpress/config-default.php"]
     assert (settings.mode, settings.group, settings.sensitive) == (0o640, "app", True)
     assert settings.content == "@@app/settings/0@@"

@@ -61,7 +61,7 @@ def test_a_php_site_finds_it_among_its_own_files() -> None:
     text = TEXT.replace("command: app", "php: .").replace("[uploads, keys]", "[wp-content/uploads, cache]")
     unit = text_of(make_design(spec(text)), Member("app", "d"), "/etc/systemd/system/app.service")
     assert "BindPaths=/srv/files/uploads/app:/opt/holdfast/app/current/wp-content/uploads\n" in unit
-    assert "BindPaths=/var/lib/app/cache:/opt/holdfast/app/current/cache\n" in unit
+    assert "BindPaths=-/run/app-folders/app/cache.d:/opt/holdfast/app/current/cache\n" in unit
     assert "PartOf=holdfast-files.service\n" in unit, "it sees what is mounted anew"
 
 

@@ -1,36 +1,20 @@
-"""A PHP site with MariaDB and uploads, as at a hoster: what was private stays so, and no visitor fills a disk."""
+"""A PHP site with MariaDB and uploads, as at a hoster: what was private stays so, and what worked goes on."""
 
 import base64
 import hashlib
 import json
-import os
-import ssl
+import secrets
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
-from http.client import HTTPSConnection
-from typing import NamedTuple
 
 import pytest
 
-from holdfast.components.nginx.build import ACCESS_LOG, LOG_FILE_MB, LOGS_MB
-from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
-from lab.cluster import LabCluster, own_cluster
+from lab.cluster import LabCluster
 from lab.edges import seconds_until
-from lab.measurements import Measured
+from lab.hosting import CHILDREN, WIKI, ask, hosted, order, sql, upload
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-SPEC = """\
-name: hosted
-hosts: {a: 10.86.4.11, b: 10.86.4.12, c: 10.86.4.13}
-layers:
-  edge: {vip: 10.86.4.100}
-  app: {source: hosted, php: ., files: [uploads]}
-  uploads: {kind: files}
-  database: {engine: galera}
-  cache: {}
-"""
 ROOT = "/opt/holdfast/app/current"
 SECRET, SCRIPT = b"paid for", b"<?php echo 6 * 7;"
 PASSWORDS = b"ann:{SHA}" + base64.b64encode(hashlib.sha1(b"open").digest())
@@ -63,44 +47,19 @@ OPENING = {
     "setting": f'RewriteEngine On\nRewriteRule .* - "[H=proxy:{PHP},{PREPEND}]"',
     "fallback": f'RewriteEngine On\nRewriteRule .* - "[{PREPEND}]"',
 }
-
-
-class Answer(NamedTuple):
-    status: int
-    body: bytes
-    cookie: str
-
-
-def connection(site: LabCluster) -> "closing[HTTPSConnection]":
-    return closing(HTTPSConnection(site.vip, timeout=60, context=ssl.create_default_context(cafile=site.authority)))
-
-
-def ask(site: LabCluster, path: str, body: bytes | None = None, **headers: str) -> Answer:
-    with connection(site) as link:
-        named = {name.replace("_", "-"): text for name, text in headers.items()}
-        link.request("GET" if body is None else "POST", path, body, named)
-        answer = link.getresponse()
-        return Answer(answer.status, answer.read(), answer.getheader("Set-Cookie", "").partition(";")[0])
-
-
-def upload(site: LabCluster, name: str, content: bytes) -> None:
-    assert ask(site, f"/put?name={name}", content).status == 200
-
-
-def order(site: LabCluster) -> int:
-    return int(ask(site, "/order", b"").body)
+AS_APP = ("setpriv", "--reuid=app", "--regid=app", "--init-groups")
+# Prints every file that has one of the lines of its input, and what it can open of the other site and of backups.
+SEARCH = """
+grep -rlsaF --devices=skip -f - /etc /opt /run /srv /tmp /var /proc/[0-9]*/environ /proc/[0-9]*/cmdline
+find /opt/holdfast/app-wiki/* /opt/holdfast/app-wiki/current/index.php /var/lib/restic/* /etc/restic/* \\
+    -readable 2> /dev/null
+true
+"""
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
-    with own_cluster(tmp_path_factory, "hosted", SPEC, "hosted") as made:
-        for name, content in SITE.items():
-            path = made.folder / "hosted" / name
-            path.parent.mkdir(exist_ok=True)
-            path.write_bytes(content)
-        made.holdfast("apply", "-y", timeout_s=900)
-        made.ready()
-        seconds_until(lambda: ask(made, "/install", b"").status == 200)
+    with hosted(tmp_path_factory, SITE) as made:
         yield made
 
 
@@ -150,54 +109,60 @@ def test_ids_count_in_ones_also_on_the_next_writer(site: LabCluster) -> None:
     assert ids == list(range(ids[0], ids[0] + 6))
 
 
-def test_a_stranger_cannot_fill_the_disk_with_the_access_log(site: LabCluster, measured: Measured) -> None:
-    holder, log = site.healthy()["vip_holder"], ACCESS_LOG.path
-    with connection(site) as link:
-        for _ in range(50):
-            link.request("GET", "/.env/" + "x-" * 30_000, headers={"User-Agent": '"' * 60_000})
-            link.getresponse().read()
-    seconds_until(lambda: site.inside(holder, "cat", log).count("x-x-...") == 50)
-    longest = max(len(line) for line in site.inside(holder, "cat", log).splitlines())
-    measured("the longest line of the access log (bytes)", longest)
-    assert longest < 2000
-    site.inside(holder, "fallocate", "--length", f"{LOGS_MB}M", f"{log}.9.gz")
-    site.inside(holder, "fallocate", "--length", f"{LOG_FILE_MB + 1}M", log)
-    seconds_until(lambda: int(site.inside(holder, "du", "-sm", "/var/log/nginx").split()[0]) <= LOGS_MB)
-    ask(site, "/after-the-rotation")
-    seconds_until(lambda: "/after-the-rotation" in site.inside(holder, "tail", "-c", "10000", log))
-    assert int(site.inside(holder, "stat", "--format=%s", log)) < 2**20
+def test_a_full_pool_keeps_the_requests_that_it_has(site: LabCluster) -> None:
+    """For longer than the 20 s after which an application that answers nothing counts as hung."""
+    with ThreadPoolExecutor(3 * CHILDREN) as pool:
+        answers = pool.map(lambda _: ask(site, "/slow?s=26", b"").status, range(3 * CHILDREN - 1))
+        assert set(answers) == {200}
+    site.ready()
 
 
-def used_percent(site: LabCluster, host: str) -> float:
-    blocks, free = map(int, site.inside(host, "stat", "--file-system", "--format=%b %f", "/").split())
-    return 100 * (1 - free / blocks)
+def test_checks_do_not_pile_up_behind_a_slow_page(site: LabCluster) -> None:
+    url = f"http://{site.design.spec.host('a').address}:8000/slow?s=1"
+    site.inside("a", "sh", "-c", f"for i in $(seq 40); do curl -sm 0.3 '{url}' & done; wait")
+    assert site.inside("a", "pgrep", "-cf", "pool app-checks$").strip() == "1"
+    assert {ask(site, "/").body for _ in range(9)} == {b"home"}
+    site.ready()
 
 
-@contextmanager
-def disks_filled(site: LabCluster, percent: float) -> Iterator[None]:
+def test_with_locking_the_holder_of_a_lock_sees_the_last_write(site: LabCluster) -> None:
+    site.edit("{kind: files}", "{kind: files, locking: true}")
+    site.holdfast("apply", "-y", timeout_s=600)
     try:
-        for host in site.hosts:
-            blocks, size = map(int, site.inside(host, "stat", "--file-system", "--format=%b %S", "/").split())
-            length = int(blocks * size * (percent - used_percent(site, host)) / 100)
-            site.inside(host, "fallocate", "--length", str(length), "/var/ballast")
-        yield
+        site.ready()
+        with ThreadPoolExecutor(6) as pool:
+            counted = sorted(int(each.body) for each in pool.map(lambda _: ask(site, "/count", b""), range(150)))
+        assert counted == list(range(counted[0], counted[0] + 150))
     finally:
-        for host in site.hosts:
-            site.inside(host, "rm", "-f", "/var/ballast")
+        site.edit(", locking: true", "")
+        site.holdfast("apply", "-y", timeout_s=600)
 
 
-def test_uploads_are_refused_while_the_database_still_has_room(site: LabCluster, measured: Measured) -> None:
-    large = os.urandom(20_000_000)
-    with disks_filled(site, UPLOADS_REFUSED_PERCENT - 1):
-        # Far more than there is room for.
-        taken = next(each for each in range(200) if ask(site, f"/put?name=flood/{each}", large).status != 200)
-        fullest = max(used_percent(site, host) for host in site.hosts)
-        measured("uploads of 20 MB until one was refused", taken)
-        measured("the fullest disk then (%)", fullest)
-        assert fullest < DISK_NEARLY_FULL_PERCENT
-        assert order(site)
-        assert ask(site, "/uploads/flood/0").body == large
-        assert "takes no uploads" in site.holdfast("status", expect=None).stdout
-        site.inside("a", "sh", "-c", "rm -r /var/lib/app/uploads/flood")
-        seconds_until(lambda: ask(site, "/put?name=again", SECRET).status == 200)
+def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> None:
+    mark = f"only-{secrets.token_hex(8)}"
+    assert ask(site, "/put?name=private.txt", mark.encode(), Host=WIKI).status == 200
+    sql(site, f"CREATE OR REPLACE TABLE pages (body VARCHAR(99) PRIMARY KEY) SELECT '{mark}' AS body", "app-wiki")
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+    password = site.inside("b", "sh", "-c", '. /etc/holdfast/app-wiki.env; echo "$DB_PASSWORD"').strip()
+    for host in site.hosts:
+        # Outside of its unit's sandbox, which only takes more away.
+        found = site.inside(host, *AS_APP, "sh", "-c", SEARCH, stdin=f"{mark}\n{password}\n", timeout_s=300)
+        assert found.split() == []
+    assert "denied" in sql(site, "SELECT * FROM app_wiki.pages")
+    assert "denied" in sql(site, "SELECT * FROM mysql.global_priv")
+    assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
+    assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
+
+
+def test_a_link_in_the_place_of_a_folder_mounts_nothing_of_another_site(site: LabCluster) -> None:
+    own = "/var/lib/app/scratch"
+    assert ask(site, "/put?folder=scratch&name=own", b"x").status == 200
+    site.inside("a", *AS_APP, "sh", "-c", f"mv {own} {own}.away; ln -s /opt/holdfast/app-wiki/current {own}")
+    try:
+        site.inside("a", "systemctl", "restart", "app", check=False)
+        assert "not a link" in site.inside("a", "journalctl", "--no-pager", "-n", "20", "-u", "app")
+        seen = site.inside("a", "/usr/local/lib/holdfast/app-run", ROOT, "ls", "scratch", check=False)
+        assert "index.php" not in seen
+    finally:
+        site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
     site.ready()

@@ -16,12 +16,26 @@ switch (parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH)) {
         echo 'home';
         break;
     case '/install':
-        database()->query('CREATE OR REPLACE TABLE orders (id INT AUTO_INCREMENT PRIMARY KEY)');
+        database()->query('CREATE TABLE IF NOT EXISTS orders (id INT AUTO_INCREMENT PRIMARY KEY)');
         break;
     case '/order':
         $link = database();
         $link->query('INSERT INTO orders VALUES ()');
         echo $link->insert_id;
+        break;
+    case '/slow':
+        sleep((int) $_GET['s']);
+        break;
+    case '/count':
+        $file = fopen(__DIR__ . '/uploads/counter', 'c+');
+        flock($file, LOCK_EX);
+        $count = (int) stream_get_contents($file) + 1;
+        ftruncate($file, 0);
+        rewind($file);
+        fwrite($file, (string) $count);
+        fflush($file);
+        fclose($file);
+        echo $count;
         break;
     case '/cart':
         session_start();
@@ -31,7 +45,7 @@ switch (parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH)) {
         break;
     case '/put':
         // As careless as the worst plugin: any name, any content.
-        $file = __DIR__ . "/uploads/{$_GET['name']}";
+        $file = __DIR__ . '/' . ($_GET['folder'] ?? 'uploads') . "/{$_GET['name']}";
         is_dir(dirname($file)) || @mkdir(dirname($file), recursive: true);
         http_response_code(@file_put_contents($file, fopen('php://input', 'r')) === false ? 507 : 200);
         break;

@@ -22,7 +22,7 @@ from holdfast.components.app.spec import (
     state,
     unit,
 )
-from holdfast.components.app.units import ended_program, folders_file, ports_file, run_file, unit_file
+from holdfast.components.app.units import ended_program, folders_file, pins_file, ports_file, run_file, unit_file
 from holdfast.components.app.workers import needs, restart_s, worker_parts
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
@@ -98,7 +98,7 @@ def _files(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms],
     """Return what is told of files that are to be kept. Those that all hosts share are one host's business."""
     everywhere = tuple(shared(spec, layer).values()) if host.name in layer.hosts[:1] else ()
     found = (*folders(spec, layer), *everywhere)
-    return (Offer(KeptFilesTerms(layer.name, found, called(layer)), port_of(layer)),) if found else ()
+    return (Offer(KeptFilesTerms(layer.name, found, called(layer), everywhere), port_of(layer)),) if found else ()
 
 
 def account(layer: Layer) -> str:
@@ -129,6 +129,7 @@ def build(context: Context) -> tuple[Part, ...]:
         File(runner(layer), run_file(context), mode=0o755),
         *_settings(layer),
         *folders_file(context),
+        *pins_file(context),
         *php_parts(context),
         *_release(context),
         systemd_unit(unit(layer), web),

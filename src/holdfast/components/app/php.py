@@ -56,7 +56,9 @@ def php_parts(context: Context) -> Iterator[Part]:
         **words,
     )
     yield _setting(layer, "apache.conf", server)
-    yield _setting(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", **words))
+    # One for the first page, which may migrate. A health path of the site's own is asked four times a second.
+    checks = 1 if options.health == HEALTH else 4
+    yield _setting(layer, "php-fpm.conf", render(__package__, "php-fpm.conf.j2", checks=checks, **words))
     handler, path = _sessions(context)
     if path:
         yield Package(f"php-{handler}", unit(layer), masked=True)

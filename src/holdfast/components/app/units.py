@@ -27,6 +27,7 @@ from holdfast.model.terms import SharedFolderTerms
 
 # So long after a switch the old site has told its workers to end.
 NOTICED_S = 3
+PINNED = "/run/app-folders"
 
 
 def unit_file(context: Context, name: str, command: str, **words: object) -> str:
@@ -50,6 +51,8 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         image_check=IMAGE_CHECK,
         folders=folders(context.spec, layer),
         mounts=mounts(context.spec, layer, f"{home(layer)}/current"),
+        pins=_pins(context),
+        pin=_pin_program(layer),
         shared=shared_program(context),
         shared_by=[each.offer.terms.unit for each in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
@@ -85,7 +88,28 @@ def run_file(context: Context) -> str:
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}
     seen = mounts(context.spec, layer, "$directory")
+    words |= {"pins": _pins(context), "pin": _pin_program(layer)}
     return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, **words)
+
+
+def _pins(context: Context) -> dict[str, str]:
+    """Return the mounted folders that lie in the application's own one, and where root keeps hold of each."""
+    layer = context.layer
+    own = (each for each, _ in mounts(context.spec, layer, "") if each.startswith(f"{state(layer)}/"))
+    return {
+        each: f"{PINNED}/{called(layer)}/{each.removeprefix(f'{state(layer)}/').replace('/', '+')}.d" for each in own
+    }
+
+
+def _pin_program(layer: Layer) -> str:
+    return f"/usr/local/lib/holdfast/{called(layer)}-mounts"
+
+
+def pins_file(context: Context) -> tuple[File, ...]:
+    """Return the program that takes hold of those folders, if there are any."""
+    name, pins = called(context.layer), _pins(context)
+    text = render(__package__, "mounts.sh.j2", name=name, pins=pins, pinned=f"{PINNED}/{name}")
+    return (File(_pin_program(context.layer), text, mode=0o755),) if pins else ()
 
 
 def shared_program(context: Context) -> str:
