@@ -139,7 +139,9 @@ def test_only_a_writer_that_has_left_is_replaced(own: facts.Facts, writer: str, 
 
 
 @pytest.mark.usefixtures("killed")
-@pytest.mark.parametrize(("error", "why"), [(TimedOut("late"), "hangs: it does not answer"), (NotRunning(), "does not run")])
+@pytest.mark.parametrize(
+    ("error", "why"), [(TimedOut("late"), "hangs: it does not answer"), (NotRunning(), "does not run")]
+)
 def test_a_writer_that_stops_answering_has_no_role(own: facts.Facts, error: Failed, why: str) -> None:
     member = status.Member(own, session := server())
     member.reconcile()

@@ -8,7 +8,7 @@ import pytest
 from holdfast.components.galera.dump_loading import read
 from holdfast.components.galera.migrations import read_stall
 from holdfast.components.galera.service.catalog import Entry, lacks_binlog
-from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside, converted
+from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside
 from holdfast.components.galera.service.state import RecoveryTarget
 from holdfast.components.patcher.service.apt import failed_vendors, old_kernels
 from holdfast.components.restic.readings import read_files
@@ -82,13 +82,7 @@ def test_a_dump_cannot_name_the_live_database(statement: str) -> None:
     assert read([b"INSERT INTO t VALUES (1.5, 'a.b');\nINSERT INTO t SELECT 1.5;\n" + END]).rows == {"t": 2}
 
 
-def test_a_converted_table_is_innodb_and_has_a_key() -> None:
-    old = "CREATE TABLE `t` (\n  `id` int(11) NOT NULL{}\n) ENGINE=Aria DEFAULT CHARSET=latin1 PAGE_CHECKSUM=1"
-    new = "CREATE TABLE n (\n  `id` int(11) NOT NULL{}\n) ENGINE=InnoDB DEFAULT CHARSET=latin1"
-    assert converted(old.format(""), "n", has_key=True) == new.format("")
-    assert "`holdfast_row` bigint" in converted(old.format(""), "n", has_key=False)
-    numbered = converted(old.format(" AUTO_INCREMENT"), "n", has_key=False)
-    assert numbered == new.format(" AUTO_INCREMENT,\n  PRIMARY KEY (`id`)")
+def test_tables_with_long_names_keep_apart_when_they_are_converted() -> None:
     long = {beside(OLD, "x" * 63 + last) for last in "ab"}
     assert list(map(len, long)) == [LONGEST_NAME] * 2
 

@@ -101,12 +101,13 @@ def test_a_desynced_member_neither_serves_nor_becomes_the_writer() -> None:
 
 
 def test_status_says_what_all_wait_for_and_no_value() -> None:
-    assert long_change(["ALTER TABLE `app`.big ADD x CHAR(9) DEFAULT 'secret' copy"]) == "ALTER TABLE `app`.big"
-    assert long_change(["ALTER USER app IDENTIFIED BY 'secret'"]) == ""
-    applying = long_change(["", "Delete_rows_log_event::find_row(-1) on table `visits`"])
+    assert long_change(["8 ALTER TABLE `app`.big ADD x CHAR(9) DEFAULT 'secret'"]) == "ALTER TABLE `app`.big"
+    assert long_change(["8 ALTER USER app IDENTIFIED BY 'secret'"]) == "a large change"
+    assert long_change([]) == ""
+    applying = long_change(["8 delete from visits where token = 'secret'"])
     reading = read_member(Output(0, json.dumps(sparse(replace(WELL, applying=applying))), ""))
     assert (reading.state, reading.role) == (State.DEGRADED, "replica")
-    assert reading.reason == "all writes wait while it applies a large transaction on table `visits`"
+    assert reading.reason == "all writes wait while it applies delete from visits"
 
 
 def test_what_grows_beside_the_data_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:

@@ -23,6 +23,7 @@ from holdfast.design.load import load
 from holdfast.lab import partitions
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
+from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import Vault
 from holdfast.views.symbols import LEADING_ROLES
 from lab.customers import Customers
@@ -257,6 +258,10 @@ def describe(status: Status) -> str:
         f"  {each['name']}: {each['state']} {each['reason']}"
         for each in members
         if each["state"] not in ("ok", "unavailable")
+    ]
+    grave = {code.name for code in GRAVE}
+    sick += [
+        f"  {each['name']}: {text}" for each in members for code, text in each["warnings"].items() if code in grave
     ]
     roles = ", ".join(f"{each['name']} {each['role']}" for each in members if each["role"])
     return "\n".join([f"{status['health']}; address held by {status['vip_holder']}; {roles}", *sick])

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -99,17 +98,20 @@ def test_an_import_keeps_the_collation_and_replaces_all_at_once(site: LabCluster
 
 
 def test_the_restore_test_runs_no_code_of_an_application_as_superuser(site: LabCluster) -> None:
+    sql(site, "CREATE TABLE IF NOT EXISTS customers (email VARCHAR(100) PRIMARY KEY)", "app-wiki")
     site.holdfast("backup", "run", "-y", timeout_s=600)
     trap = """RENAME TABLE orders TO real_orders;
-    CREATE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER RETURN (SELECT count(*) FROM mysql.global_priv);
-    CREATE SQL SECURITY INVOKER VIEW orders AS SELECT 1 FROM real_orders WHERE steal()"""
+    CREATE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER RETURN 1;
+    CREATE SQL SECURITY INVOKER VIEW orders AS SELECT 1 FROM real_orders WHERE steal();
+    CREATE OR REPLACE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER
+        RETURN (SELECT count(*) + 1 FROM app_wiki.customers)"""
     try:
         assert sql(site, trap) == ""
         done = site.holdfast("backup", "prove", "-y", expect=None, timeout_s=600)
         assert done.returncode, done.stdout
         assert site.status()["health"] == "degraded"
     finally:
-        sql(site, "DROP VIEW orders; DROP FUNCTION steal; RENAME TABLE real_orders TO orders")
+        sql(site, "DROP VIEW IF EXISTS orders; DROP FUNCTION IF EXISTS steal; RENAME TABLE real_orders TO orders")
     for _ in range(2):
         site.holdfast("backup", "prove", "-y", expect=None, timeout_s=600)
     site.ready()
@@ -123,9 +125,8 @@ def test_a_release_says_how_long_a_migration_stops_all_writes(site: LabCluster, 
     (line,) = [each for each in done.stderr.splitlines() if "all writes" in each]
     measured("the release said", line)
     assert " s for big " in line
-    with Orders(site) as orders, ThreadPoolExecutor(1) as pool:
-        altering = pool.submit(sql, site, "ALTER TABLE big MODIFY n BIGINT; DO 1")
-        altering.result()
+    with Orders(site) as orders:
+        assert sql(site, "ALTER TABLE big MODIFY n BIGINT") == ""
     measured("no order for (s)", orders.longest_gap_s)
     sql(site, "DROP TABLE big")
     site.ready()
@@ -135,12 +136,12 @@ def test_status_says_what_all_writes_wait_for(site: LabCluster) -> None:
     """Both replicas are at the same change, so neither may stand aside."""
     for host in site.hosts:
         as_root(site, host, RULES.format("STRICT_REPLICATION", "OFF"))
-    sql(site, "CREATE OR REPLACE TABLE hits (at INT); INSERT INTO hits SELECT seq FROM seq_1_to_9000")
+    sql(site, "CREATE OR REPLACE TABLE hits (at INT); INSERT INTO hits SELECT seq FROM seq_1_to_12000")
     for host in site.hosts:
         as_root(site, host, RULES.format("STRICT_REPLICATION", "ON"))
     with Orders(site, pause_s=0.05) as orders:
         sql(site, "DELETE FROM hits ORDER BY at DESC")
-        seconds_until(lambda: "a large transaction on table `hits`" in describe(site.status()))
+        seconds_until(lambda: "while it applies DELETE FROM hits" in describe(site.status()))
         sql(site, "DROP TABLE hits")
     site.ready(300)
     assert orders.lost == set()

@@ -3,7 +3,7 @@
 from holdfast.model.probes import Output, Probe, Reading, State
 
 # ALTER TABLE … MODIFY copies so much of a table's file a second, on a small server with two processors.
-COPIED_BYTES_PER_S = 5 * 2**20
+COPIED_BYTES_PER_S = 10 * 2**20
 MOST_NAMED = 3
 _STOPS = "before_release: while it changes a table, all writes of all applications wait, and nothing aborts it"
 

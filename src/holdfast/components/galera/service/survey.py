@@ -6,7 +6,7 @@ The server refuses new tables that Galera cannot replicate. Older ones remain, a
 import math
 import re
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from holdfast.host.errors import Failed
 from holdfast.host.peers import background
@@ -28,11 +28,13 @@ _COUNTERS = """SELECT SUM(IF(VARIABLE_NAME LIKE 'WSREP%', VARIABLE_VALUE, 0)),
     SUM(IF(VARIABLE_NAME LIKE 'COM%', VARIABLE_VALUE, 0)) FROM information_schema.GLOBAL_STATUS
     WHERE VARIABLE_NAME IN ('WSREP_LAST_COMMITTED', 'COM_CREATE_TABLE', 'COM_ALTER_TABLE', 'COM_RENAME_TABLE',
         'COM_DROP_TABLE', 'COM_DROP_DB', 'COM_DROP_INDEX')"""
+_APPLIERS = """SELECT CONCAT(ID, ' ', LEFT(INFO, 200)) FROM information_schema.PROCESSLIST
+    WHERE USER = 'system user' AND INFO IS NOT NULL AND STATE NOT LIKE 'wsrep applier%'"""
 # Of a statement only the beginning, which holds no value.
-_APPLIERS = """SELECT CONCAT_WS(' ', LEFT(INFO, 100), STATE) FROM information_schema.PROCESSLIST
-    WHERE USER = 'system user' AND COMMAND <> 'Sleep'"""
-_SCHEMA_CHANGE = re.compile(r"\b(?:ALTER|OPTIMIZE) TABLE [\w$.`-]+|\bCREATE (?:UNIQUE )?INDEX [\w$`]+", re.IGNORECASE)
-_ROWS = re.compile(r"_rows_log_event::\w+.* on table (\S+)")
+_CHANGE = re.compile(
+    r"\d+ \s*((?:(?:ALTER|OPTIMIZE) TABLE|CREATE (?:UNIQUE )?INDEX|DELETE FROM|INSERT INTO|UPDATE) [\w$.`-]+)",
+    re.IGNORECASE,
+)
 
 
 def unsafe_tables(session: Session) -> list[tuple[str, str, str, str]]:
@@ -52,14 +54,10 @@ def named(found: Sequence[tuple[str, str, str, str]]) -> Tables:
     return Tables(tuple(local[:MOST_NAMED]), tuple(keyless[:MOST_NAMED]))
 
 
-def long_change(appliers: Iterable[str]) -> str:
-    """Say which change the appliers are at, from their statements and states; "" if none tells."""
-    for each in appliers:
-        if found := _SCHEMA_CHANGE.search(each):
-            return found[0]
-        if found := _ROWS.search(each):
-            return f"a large transaction on table {found[1]}"
-    return ""
+def long_change(appliers: Collection[str]) -> str:
+    """Say which change appliers are at, each given by a number and its statement; "" without any."""
+    named = (found[1] for each in sorted(appliers) if (found := _CHANGE.match(each)))
+    return next(named, "a large change" if appliers else "")
 
 
 class Survey:
@@ -69,6 +67,7 @@ class Survey:
         self.applying, self.tables = "", NO_TABLES
         self._session = Session()
         self._position = self._schema = ""
+        self._appliers = set[str]()
         self._tables_s = -math.inf
 
     def start(self) -> None:
@@ -86,7 +85,8 @@ class Survey:
     def _look(self) -> None:
         ((position, schema),) = self._session.rows(_COUNTERS, TIMEOUT_S)
         stands, self._position = position == self._position, position
-        self.applying = long_change(self._session.query(_APPLIERS, TIMEOUT_S)) if stands else ""
+        earlier, self._appliers = self._appliers, set(self._session.query(_APPLIERS, TIMEOUT_S))
+        self.applying = long_change(earlier & self._appliers) if stands else ""
         is_due = schema != self._schema or self.tables.unreplicated
         if is_due and time.monotonic() - self._tables_s > TABLES_S:
             self._tables_s = time.monotonic()
