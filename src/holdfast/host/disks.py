@@ -1,5 +1,6 @@
 """The disk of a folder: how full it is, and whether it still takes writes."""
 
+import errno
 import math
 import os
 import signal
@@ -59,9 +60,9 @@ def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
     return "its disk is full: no inodes are left" if found.f_files and found.f_favail < FULL_INODES else ""
 
 
-def refuses_backups(folder: Path) -> str:
+def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
     """Say why a folder takes no backups; "" if it does. Raises OSError."""
-    return NO_BACKUPS if used_percent(folder) >= BACKUPS_REFUSED_PERCENT else ""
+    return NO_BACKUPS if used_percent(folder) >= from_percent else ""
 
 
 def run_backup(
@@ -115,15 +116,21 @@ class DiskMonitor:
         """Say what is wrong with the disk: it is full, or has been slow for so long. "" for nothing."""
         if self.slow_for_s >= after_s:
             return f"its disk has not flushed a small write in time for {self.slow_for_s:.0f} s"
-        return lacks_room(self._folder, FULL_MIB)
+        try:
+            return lacks_room(self._folder, FULL_MIB)
+        except OSError as error:
+            return f"its disk fails: {error.strerror}"
 
     def _write(self) -> None:
         # A disk that is full has no room for the file, and one that has failed takes no write: then it is made again.
         for _ in polls(FOREVER, WRITE_EVERY_S):
-            with suppress(OSError), tempfile.TemporaryFile(dir=_existing(self._folder), buffering=0) as file:
-                self._overwrite(file.fileno())
-            if lacks_room(self._folder, FULL_MIB):
-                self.slow_for_s = 0.0
+            try:
+                with tempfile.TemporaryFile(dir=_existing(self._folder), buffering=0) as file:
+                    self._overwrite(file.fileno())
+            except OSError as error:
+                # A refusal says nothing of its speed; an I/O error counts as no write.
+                if error.errno not in (errno.EIO, errno.EROFS):
+                    self.slow_for_s = 0.0
 
     def _overwrite(self, descriptor: int) -> None:
         # In place, so that it waits for the disk alone and not for the journal of the file system.

@@ -22,6 +22,8 @@ class Dcs:
 
     def __init__(self, facts: Facts) -> None:
         self.facts, self.context = facts, credentials(f"{facts.tls}/dcs")
+        # One for all questions: a member that gave no answer is asked last from then on.
+        self._members = Gateway(facts.dcs, facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
 
     def texts(self, *names: str) -> dict[str, str]:
         """Return the values of those keys that exist, all from one revision. Raises DcsError."""
@@ -69,5 +71,4 @@ class Dcs:
         return encoded(self.facts.prefix + name)
 
     def _txn(self, requests: list[dict[str, Any]], **more: object) -> dict[str, Any]:
-        members = Gateway(self.facts.dcs, self.facts.gateway, lambda: self.context, timeout_s=REQUEST_TIMEOUT_S)
-        return members.post("/kv/txn", {"success": requests, **more})
+        return self._members.post("/kv/txn", {"success": requests, **more})

@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -31,28 +31,40 @@ SHUTDOWN_S = 2.0
 STEPPED_DOWN = "stepped-down"
 # If the next leader stalls as well, the load is the cause, and another failover would not help.
 STALL_AGAIN_S = 300.0
+# Before a member's name: the key that says when its disk was last found sick, which holds for so long.
+SICK, SICK_S = "sick-disk/", 8.0
 
 
-def obstacle(cluster: Json) -> str:
-    """Say why nobody could take over from the leader, or "". ``cluster``: what Patroni's API says of it."""
+def obstacle(cluster: Json, config: Json, sick: Collection[str]) -> str:
+    """Say why the others could not go on without the leader, or "".
+
+    ``cluster``, ``config``: what Patroni's API says. ``sick``: the members whose own disks are full or stalled.
+    """
     if cluster.get("pause"):
         return "automatic failover is paused"
-    members: Sequence[Json] = cluster["members"]
-    return "" if any(each["state"] == "streaming" for each in members) else "no replica could take over"
+    well = [each for each in cluster["members"] if each["state"] == "streaming" and each["name"] not in sick]
+    most_lag = config.get("maximum_lag_on_failover", 2**20)
+    if not any(each["role"] != "replica" or each.get("lag") in range(most_lag + 1) for each in well):
+        return "no replica could take over"
+    standbys = config.get("synchronous_node_count", 1) if config.get("synchronous_mode_strict") else 0
+    return "" if len(well) > standbys else "the next leader would lack a synchronous standby"
+
+
+def sick_members(dcs: Dcs, names: Iterable[str]) -> list[str]:
+    """Return the members that have just said that their disk is sick. Raises DcsError."""
+    said = dcs.texts(*(SICK + name for name in names))
+    return [key.removeprefix(SICK) for key, at in said.items() if abs(time.time() - float(at)) < SICK_S]
 
 
 def claim_stall(dcs: Dcs) -> str:
     """Note in the dcs that the leader steps down for a stall; say why it may not, or "".
 
-    The write also shows that the disks of a majority do not stall with this one.
+    The write also shows that the disks of a majority do not stall with this one. Raises DcsError.
     """
-    try:
-        last = dcs.texts(STEPPED_DOWN).get(STEPPED_DOWN, "")
-        if abs(time.time() - float(last or 0)) < STALL_AGAIN_S:
-            return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
-        dcs.change({STEPPED_DOWN: str(time.time())})
-    except DcsError as error:
-        return str(error)
+    last = dcs.texts(STEPPED_DOWN).get(STEPPED_DOWN, "")
+    if abs(time.time() - float(last or 0)) < STALL_AGAIN_S:
+        return f"a leader has stepped down for that within the last {STALL_AGAIN_S:g} s"
+    dcs.change({STEPPED_DOWN: str(time.time())})
     return ""
 
 
@@ -73,11 +85,15 @@ def step_down(facts: Facts) -> None:
 
 
 def react(facts: Facts, fault: str) -> str:
-    """Step down if this member leads and may; return what is to be said, "" on a replica."""
-    cluster = Api(facts.url, facts.tls).try_to_ask("/cluster")
+    """Step down if this member leads and may, else tell the others; return what is to be said. Raises DcsError."""
+    api, dcs = Api(facts.url, facts.tls), Dcs(facts)
+    cluster = api.try_to_ask("/cluster")
     if leader_of(cluster.get("members", ())) != facts.name:
+        dcs.change({SICK + facts.name: str(time.time())})
         return ""
-    if why := obstacle(cluster) or ("" if lacks_room(Path(facts.data)) else claim_stall(Dcs(facts))):
+    sick = sick_members(dcs, (each["name"] for each in cluster["members"]))
+    why = obstacle(cluster, api.try_to_ask("/config"), sick)
+    if why := why or ("" if lacks_room(Path(facts.data)) else claim_stall(dcs)):
         return f"the leader's disk is full or stalled, but it stays: {why}"
     step_down(facts)
     return f"the leader has stepped down: {fault}"
@@ -92,7 +108,11 @@ def main(facts: Facts) -> None:
         if not (fault := disk.fault()):
             said = ""
         elif time.monotonic() >= next_s:
-            if (words := react(facts, fault)) not in ("", said):
+            try:
+                words = react(facts, fault)
+            except (DcsError, OSError) as error:
+                words = f"its disk is full or stalled, but nothing can be done: {error}"
+            if words not in ("", said):
                 print(said := words, flush=True)
             next_s = time.monotonic() + RETRY_S
 
