@@ -10,7 +10,8 @@ from tempfile import NamedTemporaryFile
 
 from holdfast.host import disks, locks, records
 from holdfast.host.errors import Failed
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S, is_backup_due, is_due, retry_at
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_backup_due, is_due, retry_at
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 from .cluster_state import upload_state
 from .engine import (
@@ -35,6 +36,8 @@ from .wal import gaps, segments
 LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time is lost: a repository that is back gets what it missed within a minute.
 WAL_LOST_AFTER_S = 600.0
+# A backup that has been refused for so long may fill the disk further.
+NEEDED_AFTER_S, NEEDED_UP_TO_PERCENT = 2 * DAY_S, 95
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 # A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
 # arrives just now locks the repository for a moment. A new leader's control file names the old timeline until its
@@ -167,9 +170,16 @@ def within_room(path: Path, stanza: str, number: int, *words: str) -> None:
     """Run a backup; one that would fill this host's disk is cut off and removed. Raises Failed."""
     options = settings(OWN)["global"]
     folder = None if f"repo{number}-type" in options else Path(options[f"repo{number}-path"])
-    argv = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words)
+    argv, limit = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), BACKUPS_REFUSED_PERCENT
+    if folder and disks.refuses_backups(folder):
+        pgbackrest(path, stanza, f"--repo={number}", "expire", timeout_s=DATA_TIMEOUT_S)
+        # WAL goes on arriving, and expires only behind a newer backup.
+        if time.time() - newest_end(current_backups(info(OWN, stanza, number))) > NEEDED_AFTER_S:
+            limit = NEEDED_UP_TO_PERCENT
     try:
-        checked(disks.run_backup(argv, DATA_TIMEOUT_S, lambda: disks.refuses_backups(folder) if folder else ""))
+        checked(
+            disks.run_backup(argv, DATA_TIMEOUT_S, lambda: disks.refuses_backups(folder, limit) if folder else "")
+        )
     except disks.NoRoom:
         # A backup gets its manifest last. No other one runs: we hold the lock.
         for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():

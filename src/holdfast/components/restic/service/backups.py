@@ -63,7 +63,9 @@ def back_up_all(repositories: Sequence[Repository]) -> dict[str, str]:
 def upkeep() -> dict[str, str]:
     """Make the hourly backups that are due, and apply the retention. Returns the failures. Raises Failed."""
     repair()
-    newest, every = progress().newest, settings().places
+    known, every = progress(), settings().places
+    # One whose last backup has failed is due at once: else that failure would be forgotten.
+    newest = {place: at for place, at in known.newest.items() if place not in known.wrong}
     for store in settings().stores:
         # First: the backups of databases wait for this. Their own hosts report a store that does not answer.
         with suppress(Failed):

@@ -25,7 +25,9 @@ SKEW_S = HOUR_S
 def expire(repository: Repository) -> None:
     """Forget expired snapshots; free the room once a day, and whenever it is short. Raises Failed."""
     now, found, pruned = time.time(), snapshots(repository), progress().thinned
-    if old := expired(found, arrivals(repository), now, settings().days * DAY_S, is_store=repository.is_store):
+    keep_s = settings().days * DAY_S
+    old = expired(found, arrivals(repository), now, keep_s, is_store=repository.is_store)
+    if old := [*old, *superseded(repository, found, now - keep_s)]:
         restic(repository, LONG_LOCK_WAIT, "forget", "--quiet", *old)
     if refusal(repository):
         # Repacking would need room first.
@@ -33,6 +35,14 @@ def expire(repository: Repository) -> None:
     elif is_due(now, pruned.get(repository.name, 0), DAY_S):
         restic(repository, LONG_LOCK_WAIT, "prune", "--quiet")
         record(thinned=pruned | {repository.name: now})
+
+
+def superseded(repository: Repository, found: Sequence[Snapshot], since: float) -> list[str]:
+    """Return the streams that an earlier version kept beside the files, once the store reaches back far enough."""
+    streams = [] if repository.is_store else [each.id for each in found if each.of]
+    stores = (each for each in settings().stores if streams and each.place == repository.place)
+    fulls = (each for store in stores for each in snapshots(store) if each.what == FULL)
+    return streams if any(each.ended <= since for each in fulls) else []
 
 
 def arrivals(repository: Repository) -> dict[str, float]:
@@ -50,11 +60,9 @@ def expired(
     owners = {owner_of(each) for each in true}
     # The times of a repository that was copied are all in doubt: its backups stay until there are newer ones.
     doubted = [each for each in found if each not in true and owner_of(each) in owners]
-    # Earlier versions kept streams beside the files.
-    moved = [] if is_store else [each.id for each in true if each.of and each.ended < since - 2 * DAY_S]
     return [
         *expired_files(true, keep_s),
-        *(expired_streams(true, since) if is_store else moved),
+        *(expired_streams(true, since) if is_store else ()),
         *(each.id for each in doubted if arrived.get(each.id, now) < since),
     ]
 

@@ -1,17 +1,29 @@
 """Streams of databases that make their own backups: a full backup, or a binlog file, each as one snapshot."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 
+from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .progress import exclusive
-from .repository import LONG_LOCK_WAIT, SHORT_LOCK_WAIT, NoRepositoryError, checked, listings, prepare, restic, run
+from .progress import ROOT, exclusive
+from .repository import (
+    LONG_LOCK_WAIT,
+    SHORT_LOCK_WAIT,
+    Listing,
+    NoRepositoryError,
+    checked,
+    listings,
+    prepare,
+    restic,
+    run,
+)
 from .settings import Repository, settings
 
 FULL = "full"
 # Before the id of a stream that an earlier version has put beside the files.
-EARLIER = "files:"
+EARLIER, EARLIER_IDS = "files:", ROOT / "earlier-streams.json"
 
 
 def upload(place: str, owner: str, what: str, name: str, words: Iterable[str], command: Iterable[str]) -> None:
@@ -42,15 +54,29 @@ def download(place: str, snapshot: str, name: str) -> None:
 
 def list_streams(owner: str) -> list[dict[str, object]]:
     """Return the streams of a database in every place."""
-    stores = listings(settings().stores)
-    kept = {each.repository.place: [s for s in each.snapshots if s.of == owner] for each in stores}
-    errors = {each.repository.place: each.error for each in stores}
-    # Until the first full backup in a store: a cluster must not start empty beside those of an earlier version.
-    new = [place for place, own in kept.items() if not errors[place] and all(each.what != FULL for each in own)]
-    for each in listings([repository for repository in settings().places if repository.place in new]):
-        kept[each.repository.place] += [replace(s, id=EARLIER + s.id) for s in each.snapshots if s.of == owner]
-        errors[each.repository.place] = each.error
-    return [{"place": place, "kept": own, "error": errors[place]} for place, own in kept.items()]
+    found = []
+    for store in listings(settings().stores):
+        earlier = Listing(store.repository) if store.error else earlier_streams(store)
+        kept = [each for each in (*earlier.snapshots, *store.snapshots) if each.of == owner]
+        found.append({"place": store.repository.place, "kept": kept, "error": store.error or earlier.error})
+    return found
+
+
+def earlier_streams(store: Listing) -> Listing:
+    """Return the streams that an earlier version has put beside the files, in the place of a store.
+
+    Any host with files could add one there. So only those count that this host saw before the store had a backup.
+    """
+    place, noted = store.repository.place, records.read_or(dict[str, list[str]], EARLIER_IDS, {})
+    is_new = all(each.what != FULL for each in store.snapshots)
+    if not noted.get(place, is_new):
+        return Listing(store.repository)
+    (files,) = listings([each for each in settings().places if each.place == place])
+    streams = [each for each in files.snapshots if each.of and each.id in noted.get(place, [each.id])]
+    if not files.error and (ids := [each.id for each in streams]) != noted.get(place):
+        with suppress(OSError):
+            records.write(EARLIER_IDS, noted | {place: ids})
+    return replace(files, snapshots=[replace(each, id=EARLIER + each.id) for each in streams])
 
 
 def repository_called(name: str) -> Repository:
