@@ -158,7 +158,7 @@ def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
     )
     text += b"CREATE VIEW `v` AS SELECT 1;\n" + END
     asked, in_place = held(mysql.load(pieces(text), "app", replace=True), {})
-    assert asked[:4] == [CLEANED, OLD_CLEANED, "CREATE DATABASE `app-import`", "USE `app-import`"]
+    assert asked[1:5] == [CLEANED, OLD_CLEANED, "CREATE DATABASE `app-import`", "USE `app-import`"]
     assert "START TRANSACTION; INSERT INTO a VALUES (1); INSERT INTO a VALUES (2); COMMIT" in asked
     asked, _ = held(in_place, {b"SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <>": (("a",),)})
     assert "RENAME TABLE `app`.`a` TO `app-replaced`.`a`, `app-import`.`a` TO `app`.`a`" in asked

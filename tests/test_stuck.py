@@ -11,7 +11,7 @@ import pytest
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import stuck
 from holdfast.components.galera.service.roles import role_of, server_status, should_claim
-from holdfast.components.galera.service.run import disk_limits
+from holdfast.components.galera.service.run import binlog_limit
 from holdfast.components.galera.service.state import MemberState, sparse
 from holdfast.components.galera.service.stuck import Act, Signs, is_spare, pausing, remedy
 from holdfast.components.galera.service.survey import long_change
@@ -55,18 +55,15 @@ def test_a_backup_is_cut_off_as_soon_as_there_is_no_room() -> None:
     ("signs", "act"),
     [
         (Signs(), Act.NOTHING),
-        (Signs(disk="full", writes=True), Act.KILL),
+        (Signs(disk="full"), Act.KILL),
         (Signs(silent_s=11), Act.NOTHING),
         (Signs(silent_s=12), Act.KILL),
         (Signs(pausing_s=2.9), Act.NOTHING),
-        (Signs(pausing_s=3), Act.DESYNC),
-        (Signs(pausing_s=7), Act.DESYNC),
-        (Signs(pausing_s=7, desynced_s=1), Act.NOTHING),
-        (Signs(pausing_s=7, desynced_s=4), Act.KILL),
-        (Signs(pausing_s=3, writes=True), Act.NOTHING),
-        (Signs(pausing_s=7, writes=True), Act.KILL),
-        (Signs(desynced_s=3600, caught_up_s=1), Act.NOTHING),
-        (Signs(desynced_s=9, caught_up_s=5), Act.RESYNC),
+        (Signs(pausing_s=3), Act.STAND_ASIDE),
+        (Signs(pausing_s=6, aside_s=29), Act.NOTHING),
+        (Signs(pausing_s=6, aside_s=30), Act.KILL),
+        (Signs(aside_s=0, caught_up_s=1), Act.NOTHING),
+        (Signs(aside_s=0, caught_up_s=5), Act.RETURN),
         (Signs(caught_up_s=5), Act.NOTHING),
     ],
 )
@@ -93,11 +90,11 @@ def test_only_who_leaves_a_healthy_quorum_stands_aside() -> None:
     assert not is_spare("c", "abc", 0, [replace(WELL, members=("a", "b"))] * 2), "it is out already"
 
 
-def test_a_desynced_member_neither_serves_nor_becomes_the_writer() -> None:
+def test_a_member_that_stands_aside_neither_serves_nor_becomes_the_writer() -> None:
     status = {"wsrep_cluster_status": "Primary", "wsrep_ready": "ON", "wsrep_local_state": "2"}
-    donor, desynced = (server_status(status | {"wsrep_desync": each}, "bc", "a") for each in ("OFF", "ON"))
+    donor, lagging = (server_status(status | {"stands_aside": each}, "bc", "a") for each in ("OFF", "ON"))
     assert (role_of("b", donor), should_claim(donor)) == ("replica", True)
-    assert (role_of("b", desynced), should_claim(desynced)) == ("", False)
+    assert (role_of("b", lagging), should_claim(lagging)) == ("", False)
 
 
 def test_status_says_what_all_wait_for_and_no_value() -> None:
@@ -110,14 +107,19 @@ def test_status_says_what_all_wait_for_and_no_value() -> None:
     assert reading.reason == "all writes wait while it applies delete from visits"
 
 
-def test_what_grows_beside_the_data_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:
-    assert disk_limits(10**10, "") == [f"--max_binlog_total_size={10**9}", f"--max_tmp_total_space_usage={10**9}"]
-    assert disk_limits(10**12, "max_tmp_total_space_usage = 5\n") == [f"--max_binlog_total_size={2**32}"]
+def test_the_binlog_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:
+    assert binlog_limit(10**10, "") == [f"--max-binlog-total-size={10**9}"]
+    assert binlog_limit(10**12, "") == [f"--max-binlog-total-size={2**32}"]
+    assert binlog_limit(10**12, "max_binlog_total_size = 5\n") == []
 
 
-def test_a_leader_of_postgres_steps_down_only_for_a_replica_that_streams() -> None:
+def test_a_leader_of_postgres_steps_down_only_if_others_can_commit_without_it() -> None:
     leader = {"name": "a", "role": "leader", "state": "running"}
-    replica = {"name": "b", "role": "quorum_standby", "state": "streaming"}
-    assert obstacle({"members": [leader, replica]}) == ""
-    assert "paused" in obstacle({"members": [leader, replica], "pause": True})
-    assert "no replica" in obstacle({"members": [leader, replica | {"state": "stopped"}]})
+    b, c = ({"name": name, "role": "quorum_standby", "state": "streaming", "lag": 0} for name in "bc")
+    strict = {"synchronous_mode_strict": True, "synchronous_node_count": 1}
+    assert obstacle({"members": [leader, b]}, {}, ()) == ""
+    assert obstacle({"members": [leader, b, c]}, strict, ()) == ""
+    assert "paused" in obstacle({"members": [leader, b], "pause": True}, {}, ())
+    assert obstacle({"members": [leader, b, c]}, {}, ("b", "c")), "their disks are full, too"
+    assert obstacle({"members": [leader, b, c | {"state": "stopped"}]}, strict, ()), "b would wait for a standby"
+    assert obstacle({"members": [leader, b | {"role": "replica", "lag": 2**21}]}, {}, ()), "it would not be promoted"

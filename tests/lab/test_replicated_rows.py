@@ -166,7 +166,7 @@ def test_a_replica_that_cannot_keep_up_stands_aside(
     said = site.inside(host, "journalctl", "--no-pager", "--output=cat", "--since=-5min", "-u", STATUS_UNIT)
     measured("the member said", said.strip().splitlines()[-3:])
     measured("longest time without an order (s)", orders.longest_gap_s)
-    assert "cannot keep up: desyncing" in said
+    assert said.splitlines()[-2:] == ["cannot keep up: standing aside", "has caught up: serving again"]
     assert orders.lost == set()
     with measured.in_time():
         # At its pace they would take minutes.

@@ -1,6 +1,7 @@
 """The database always has room: what visitors and backups make grow gives up first; a full disk stops one host."""
 
 import os
+import re
 import secrets
 import threading
 import time
@@ -138,7 +139,7 @@ def test_one_disk_full_to_the_last_byte_stops_no_orders(site: LabCluster, measur
             site.inside(host, "sh", "-c", "fallocate -l 1T /var/ballast; cat /dev/zero >> /var/ballast", check=False)
             time.sleep(25)
             said = describe(site.status())
-            assert f"galera@{host}: down waits for room" in said or f"disk of {host} is full" in said, said
+            assert re.search(f"galera@{host}: down the disk of .* is full.*waits for room", said), said
         finally:
             site.inside(host, "rm", "/var/ballast")
         measured("healthy by itself after there was room (s)", site.ready(180))

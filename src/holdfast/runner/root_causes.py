@@ -115,8 +115,10 @@ def causes_of(design: Design, member: Member, looked: Data, evidence: Data) -> t
     folders += [path for name in units_of(design, member) for path in evidence["homes"].get(name, ())]
     ailing = {path: evidence["folders"][path] for path in folders if path in evidence["folders"]}
     words = own_words(design, member, evidence).lower()
+    # Folders with the same room left are on one disk.
+    full = {each["full"]: path for path, each in reversed(ailing.items()) if "full" in each}
     found = [
-        *(Cause(f"the disk of {path} is full", _FULL) for path, each in ailing.items() if "full" in each),
+        *(Cause(f"the disk of {path} is full", _FULL) for path in full.values()),
         *(
             Cause(f"the disk of {path} is read-only", "check that disk")
             for path in ailing

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from holdfast.components.galera.dump_rules import CODE, Translation, default_of, words
 from holdfast.components.galera.names import beside, replaced
-from holdfast.model.dump import Ask, Contents, Dumps, Statement, Talk, batched
+from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Statement, Talk, batched
 
 # What the dump has set ends where its rows are in; nothing of ours depends on it.
 _OWN_SETTINGS = b"SET NAMES utf8mb4, sql_mode = '', foreign_key_checks = 0"
@@ -21,6 +21,7 @@ _THINGS = {
     "FUNCTION": "SELECT ROUTINE_NAME FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION'"
     " AND ROUTINE_SCHEMA = ",
     "VIEW": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' AND TABLE_SCHEMA = ",
+    "OTHER ENGINE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE ENGINE <> 'InnoDB' AND TABLE_SCHEMA = ",
     "TABLE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND TABLE_SCHEMA = ",
 }
 
@@ -64,6 +65,8 @@ def clean(database: str) -> Talk[None]:
 def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
     """Load a dump beside; return what puts it into the place of all that is there."""
     aside, code, translation = beside(database), list[Statement](), Translation(counts=False)
+    if replace and (stuck := (yield from _names("OTHER ENGINE", database))):
+        raise DumpError(f"{stuck[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it")
     yield from clean(database)
     yield _ask(f"CREATE DATABASE {_name(aside)}")
     yield _ask(f"USE {_name(aside)}")

@@ -28,7 +28,7 @@ SYMPTOMS = (
     ),
     Symptom(
         Rank.PROCESS,
-        r"^cannot keep up: desyncing",
+        r"^cannot keep up: standing aside",
         "MariaDB on {host} could not keep up: it serves nobody, so that the others need not wait for it",
         "check the disk and CPU load of {host}; it serves again when it has caught up",
         unit=STATUS_UNIT,

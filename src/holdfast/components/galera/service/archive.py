@@ -25,7 +25,7 @@ from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, r
 from .catalog import Entry, reach_of, restorable_until
 from .facts import DATA, SOCKET, USER, Facts, facts_for_root
 from .peers import state_of
-from .roles import archivist
+from .roles import SYNCED, archivist
 from .state import MemberState
 from .store import ask, read_catalog, upload
 
@@ -71,7 +71,9 @@ def last_transaction() -> int:
 
 def is_archivist(facts: Facts, state: MemberState) -> bool:
     """Tell whether this member makes the backups. At a standby site none does."""
-    return bool(state.role) and not state.read_only and archivist(state.members, state.writer) == facts.own
+    # One that stands aside is synced without a role. Nobody else would take its turn.
+    takes_part = bool(state.role) or state.state == SYNCED
+    return takes_part and not state.read_only and archivist(state.members, state.writer) == facts.own
 
 
 def upkeep(facts: Facts) -> None:

@@ -4,24 +4,27 @@ Each table that is not InnoDB, or has no primary key, is copied into a new one. 
 member converts the rows that it has, and numbers them in its own order, so they would differ for good.
 
 All writes wait while a table is altered, and it is missing while it is copied. The old one stays as
-`holdfast_old_NAME`, with the rows of each member, until --drop-old; never change its rows. If this is interrupted, the
-same command goes on.
+`holdfast_old_NAME`, with the rows of each member, until --drop-old; never change its rows. If this is interrupted,
+the same command goes on.
 """
 
 import sys
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from hashlib import sha256
 
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .facts import Facts, read_facts
+from .accounts import patterns
+from .facts import USER, Facts, read_facts
 from .peers import state_of, states
 from .roles import WRITER
 from .session import Session, identifier, quoted
 from .survey import unsafe_tables
 
 OLD, NEW = "holdfast_old_", "holdfast_new_"
+CONVERTER = "holdfast_converter"
 LONGEST_NAME = 64
 KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Rows travel in pieces, so that a table may be larger than a write-set. An id of 0 stays.
@@ -69,20 +72,35 @@ def begin(session: Session, database: str, table: str) -> None:
     session.query(f"ALTER TABLE {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
 
 
+@contextmanager
+def confined(session: Session, database: str) -> Iterator[Session]:
+    """Yield a session that reaches one database only: its application could swap a table for code. Raises Failed."""
+    user = f"{CONVERTER}@localhost"
+    session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
+    try:
+        session.query(f"GRANT ALL ON {identifier(patterns(database)[0])}.* TO {user}", DATA_TIMEOUT_S)
+        with closing(Session(user=CONVERTER)) as own:
+            yield own
+    finally:
+        session.query(f"DROP USER {user}", DATA_TIMEOUT_S)
+
+
 def finish(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a sentence. Raises Failed."""
     live, old, new = (identifier(database, each) for each in (table, beside(OLD, table), beside(NEW, table)))
     names = ask(session, "COLUMN_NAME", "COLUMNS", database, beside(OLD, table), "AND IS_GENERATED = 'NEVER'")
     (next_id,) = ask(session, "COALESCE(AUTO_INCREMENT, 1)", "TABLES", database, beside(OLD, table))
     columns = ", ".join(map(identifier, names))
-    for statement in (
-        f"CREATE OR REPLACE TABLE {new} LIKE {old}",
-        f"ALTER TABLE {new} AUTO_INCREMENT = {int(next_id)}",
-        f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}",  # noqa: S608
-        f"RENAME TABLE {new} TO {live}",
-    ):
-        session.query(statement, DATA_TIMEOUT_S)
-    (rows,) = session.query(f"SELECT count(*) FROM {live}", DATA_TIMEOUT_S)  # noqa: S608
+    with confined(session, database) as own:
+        for statement in (
+            SETTINGS,
+            f"CREATE OR REPLACE TABLE {new} LIKE {old}",
+            f"ALTER TABLE {new} AUTO_INCREMENT = {int(next_id)}",
+            f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}",  # noqa: S608
+        ):
+            own.query(statement, DATA_TIMEOUT_S)
+        (rows,) = own.query(f"SELECT count(*) FROM {new}", DATA_TIMEOUT_S)  # noqa: S608
+        own.query(f"RENAME TABLE {new} TO {live}", DATA_TIMEOUT_S)
     return f"converted, with the {rows} rows that this member had"
 
 
@@ -90,7 +108,12 @@ def unfinished(session: Session) -> dict[tuple[str, str], str]:
     """Return the tables that a conversion has taken away, and the member on which that began. Raises Failed."""
     session.query(JOURNAL, DATA_TIMEOUT_S)
     noted = session.rows("SELECT db, name, member FROM holdfast.converting")
-    return {(of, name): member for of, name, member in noted if not ask(session, "1", "TABLES", of, name)}
+    return {
+        (of, name): member
+        for of, name, member in noted
+        # The application may have made a table of that name meanwhile.
+        if not ask(session, "1", "TABLES", of, name) or ask(session, "1", "TABLES", of, beside(NEW, name))
+    }
 
 
 def convert(facts: Facts, session: Session) -> bool:

@@ -22,10 +22,8 @@ from .stuck import PAUSING_TOLD_S, Act, Signs, is_spare, pausing, remedy
 
 PID_FILE = Path("/run/mysqld/mysqld.pid")
 POLL_S, RETRY_S = 0.2, 1.0
-# Galera's own limit for flow control.
-SHORT_QUEUE = 16
-# A desync returns only when the queue before it is applied.
-DESYNC_TIMEOUT_S = 86400.0
+# Write-sets in the receive queue from which a member pauses the others: Galera's default, and one that is never met.
+FC_LIMIT, NO_FC_LIMIT = 16, 99999999
 
 
 class Guard:
@@ -35,8 +33,7 @@ class Guard:
         self._facts, self._disk = facts, DiskMonitor(DATA)
         self._server: ServerStatus | None = None
         self._silent_s = self._pausing_s = self._caught_up_s = 0.0
-        self._desynced_s: float | None = None
-        self._is_switching = False
+        self._aside_s: float | None = None
 
     def start(self) -> None:
         """Begin to watch."""
@@ -52,11 +49,6 @@ class Guard:
         """Whether the server was in the primary component when it last answered."""
         return self._server is not None
 
-    @property
-    def stands_aside(self) -> bool:
-        """Whether it is desynced, or about to be."""
-        return self._desynced_s is not None
-
     def trouble(self) -> str:
         """Say why the others must not count on this member, or ""."""
         pauses = "holds up all writes (flow control)" if self._pausing_s >= PAUSING_TOLD_S else ""
@@ -69,49 +61,40 @@ class Guard:
             self._disk.tick(now_s)
             server, elapsed_s, last_s = self._server, min(now_s - last_s, SLICE_S), now_s
             if server is None:
-                self._pausing_s, self._caught_up_s, self._desynced_s = 0.0, 0.0, None
+                self._pausing_s, self._caught_up_s, self._aside_s = 0.0, 0.0, None
                 continue
             act, why = remedy(self._signs(server, elapsed_s))
             if act is not Act.NOTHING and now_s >= next_s:
                 next_s = now_s + RETRY_S
-                # The certificates are being replaced, or there are too many threads.
-                with suppress(OSError, RuntimeError):
+                # The server does not answer, certificates are being replaced, or there are too many threads.
+                with suppress(Failed, OSError, RuntimeError):
                     self._do(act, why, server)
 
     def _signs(self, server: ServerStatus, elapsed_s: float) -> Signs:
         self._silent_s += elapsed_s
         self._pausing_s = pausing(self._pausing_s, server.pauses, elapsed_s)
-        self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < SHORT_QUEUE else 0.0
-        is_desynced = server.desynced or self._is_switching
-        self._desynced_s = (self._desynced_s or 0.0) + elapsed_s if is_desynced else None
-        writes = server.writer == self._facts.own
-        return Signs(self._disk.fault(), self._silent_s, self._pausing_s, self._desynced_s, self._caught_up_s, writes)
+        self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < FC_LIMIT else 0.0
+        # Counted while it pauses the others only: it may lag for hours.
+        held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0
+        self._aside_s = held_s if server.stands_aside else None
+        return Signs(self._disk.fault(), self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
 
     def _do(self, act: Act, why: str, server: ServerStatus) -> None:
-        if act is not Act.RESYNC and not self._is_spare(server):
+        if act is not Act.RETURN and not self._is_spare(server):
             return
         if act is Act.KILL:
             kill_server(server_pid(), why)
-        elif not self._is_switching:
-            print(f"{why}: {'desyncing' if act is Act.DESYNC else 'resyncing'}", flush=True)
-            self._is_switching = True
-            background(self._switch, "ON" if act is Act.DESYNC else "OFF")
+            return
+        limit, words = (NO_FC_LIMIT, "standing aside") if act is Act.STAND_ASIDE else (FC_LIMIT, "serving again")
+        with closing(Session()) as session:
+            session.query(f"SET GLOBAL wsrep_provider_options = 'gcs.fc_limit={limit}'")
+        print(f"{why}: {words}", flush=True)
 
     def _is_spare(self, server: ServerStatus) -> bool:
         facts = self._facts
         arbitrators = sum(name not in facts.members for name in server.members)
         others = states(facts, [name for name in facts.others if name in server.members])
         return is_spare(facts.own, server.members, arbitrators, others.values())
-
-    def _switch(self, value: str) -> None:
-        try:
-            with closing(Session()) as session:
-                session.query(f"SET GLOBAL wsrep_desync = {value}", DESYNC_TIMEOUT_S)
-        except Failed as error:
-            print(f"wsrep_desync could not be set: {error}", flush=True)
-        # Until the next answer of the server tells of it.
-        time.sleep(RETRY_S)
-        self._is_switching = False
 
 
 def server_pid() -> int | None:

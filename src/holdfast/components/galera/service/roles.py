@@ -19,6 +19,7 @@ class ServerStatus:
     """What a server says: whether it may serve, who is in its cluster, and who is the writer there ("": nobody).
 
     ``pauses``: it asks the others for flow control. ``queue``: how many write-sets it has yet to apply.
+    ``stands_aside``: it lags, and has stopped asking for flow control (`stuck.py`).
     """
 
     primary: bool
@@ -31,12 +32,12 @@ class ServerStatus:
     read_only: bool = False
     pauses: bool = False
     queue: int = 0
-    desynced: bool = False
+    stands_aside: bool = False
 
     @property
     def serves(self) -> bool:
         """Whether clients may be sent to it."""
-        return self.primary and self.ready and self.state in (DONOR, SYNCED) and not self.desynced
+        return self.primary and self.ready and self.state in (DONOR, SYNCED)
 
 
 def server_status(status: Mapping[str, str], members: Sequence[str], writer: str) -> ServerStatus:
@@ -52,7 +53,7 @@ def server_status(status: Mapping[str, str], members: Sequence[str], writer: str
         read_only=status.get("read_only") == "ON",
         pauses=status.get("wsrep_flow_control_requested") in ("true", "ON"),
         queue=int(status.get("wsrep_local_recv_queue", 0)),
-        desynced=status.get("wsrep_desync") == "ON",
+        stands_aside=status.get("stands_aside") == "ON",
     )
 
 
@@ -60,7 +61,9 @@ def role_of(own: str, server: ServerStatus) -> str:
     """Return the role of a member, "" when clients may not be sent to it."""
     if not server.serves:
         return ""
-    return WRITER if server.writer == own and not server.read_only else REPLICA
+    if server.writer == own and not server.read_only:
+        return WRITER
+    return "" if server.stands_aside else REPLICA
 
 
 def archivist(members: Sequence[str], writer: str) -> str:
@@ -70,7 +73,7 @@ def archivist(members: Sequence[str], writer: str) -> str:
 
 def should_claim(server: ServerStatus) -> bool:
     """Tell whether a member asks to become the writer: that one has left. The first to be heard is the next."""
-    return server.serves and server.writer not in server.members
+    return server.serves and not server.stands_aside and server.writer not in server.members
 
 
 def is_left_out(own: str, others: Iterable[MemberState]) -> bool:

@@ -91,17 +91,14 @@ def main(facts: Facts) -> None:
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    limits = disk_limits(disks.size_bytes(DATA), facts.parameters.read_text())
-    os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *limits, *options])  # noqa: S606
+    limit = binlog_limit(disks.size_bytes(DATA), facts.parameters.read_text())
+    os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
 
 
-def disk_limits(disk_bytes: int, parameters: str) -> list[str]:
-    """Return the options that limit what grows beside the data, but for those that the user's ``parameters`` set."""
-    limits = {
-        "max_binlog_total_size": min(disk_bytes // 10, MOST_BINLOG_BYTES),
-        "max_tmp_total_space_usage": disk_bytes // 10,
-    }
-    return [f"--{name}={size}" for name, size in limits.items() if not re.search(rf"(?m)^{name} =", parameters)]
+def binlog_limit(disk_bytes: int, parameters: str) -> list[str]:
+    """Return the option that gives the binlog a tenth of the disk, unless the user's ``parameters`` set it."""
+    is_set = re.search(r"(?m)^max_binlog_total_size =", parameters)
+    return [] if is_set else [f"--max-binlog-total-size={min(disk_bytes // 10, MOST_BINLOG_BYTES)}"]
 
 
 def publish(facts: Facts, state: MemberState) -> None:

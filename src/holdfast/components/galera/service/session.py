@@ -45,8 +45,8 @@ class SqlError(Failed):
 class Session:
     """One session, which is opened when it is needed, and again after it was lost."""
 
-    def __init__(self, path: str = SOCKET) -> None:
-        self._path = path
+    def __init__(self, path: str = SOCKET, user: str = "") -> None:
+        self._path, self._user = path, user
         self._connection: Any = None
 
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
@@ -75,7 +75,7 @@ class Session:
     def _connect(self, timeout_s: float) -> Any:
         connection = pymysql.Connection(
             defer_connect=True,
-            user=pwd.getpwuid(os.geteuid()).pw_name,
+            user=self._user or pwd.getpwuid(os.geteuid()).pw_name,
             # A socket needs no TLS, and a server whose certificate has expired must be told to read the new one.
             ssl_disabled=True,
             init_command=_OPENING,

@@ -20,7 +20,7 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
 from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_facts
-from .guard import Guard, kill_server, server_pid
+from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
 from .metrics import QUERY, page
 from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
@@ -54,7 +54,8 @@ _VARIABLES = (
 )
 _CHOSEN = ", ".join(map(quoted, _VARIABLES))
 _STATUS = f"""SELECT JSON_SET(JSON_OBJECTAGG(LOWER(VARIABLE_NAME), VARIABLE_VALUE),
-    '$.read_only', IF(@@read_only, 'ON', 'OFF'), '$.wsrep_desync', IF(@@wsrep_desync, 'ON', 'OFF'))
+    '$.read_only', IF(@@read_only, 'ON', 'OFF'),
+    '$.stands_aside', IF(@@wsrep_provider_options LIKE '%gcs.fc_limit = {NO_FC_LIMIT};%', 'ON', 'OFF'))
     FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME IN ({_CHOSEN})"""  # noqa: S608
 # Not `wsrep_incoming_addresses`: a member that joins beside another one may miss that one there for ever.
 _MEMBERS = "SELECT node_name FROM mysql.wsrep_cluster_members"
@@ -84,8 +85,8 @@ class Member:
         # Before the question: what the server then says is no older than this view.
         view = last_view()
         try:
-            self.guard.heard(server := self._ask())
-            self._server = server = replace(server, desynced=server.desynced or self.guard.stands_aside)
+            self._server = server = self._ask()
+            self.guard.heard(server)
             self._seen_s = time.monotonic()
             if should_claim(server):
                 self._claim(server.writer)
