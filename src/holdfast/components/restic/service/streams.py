@@ -54,7 +54,7 @@ def download(place: str, snapshot: str, name: str) -> None:
 
 def list_streams(owner: str) -> list[dict[str, object]]:
     """Return the streams of a database in every place."""
-    found = []
+    found = list[dict[str, object]]()
     for store in listings(settings().stores):
         earlier = Listing(store.repository) if store.error else earlier_streams(store)
         kept = [each for each in (*earlier.snapshots, *store.snapshots) if each.of == owner]
