@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import secrets
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -12,6 +13,7 @@ import pytest
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
 from lab.hosting import CHILDREN, WIKI, ask, hosted, order, sql, upload
+from lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -166,3 +168,17 @@ def test_a_link_in_the_place_of_a_folder_mounts_nothing_of_another_site(site: La
     finally:
         site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
     site.ready()
+
+
+def test_neither_a_dead_source_nor_an_interrupted_dpkg_blocks_an_update(site: LabCluster) -> None:
+    newer, source = f"+lab{time.time():.0f}", "/etc/apt/sources.list.d/vendor.list"
+    publish(site, "socat", newer, hosts="c")
+    site.inside("c", "sh", "-c", f"echo 'deb http://127.0.0.1:9/vendor stable main' > {source}")
+    # What dpkg leaves when it is killed: a journal that it has not taken in.
+    site.inside("c", "touch", "/var/lib/dpkg/updates/0000")
+    try:
+        site.holdfast("patch", "socat", "-y", timeout_s=600)
+        assert having(site, "socat", newer) == ["c"]
+        assert "127.0.0.1:9/vendor are left out" in site.holdfast("status", expect=None).stdout
+    finally:
+        site.inside("c", "rm", source)

@@ -57,6 +57,7 @@ class SqlDialect:
       ``k``, expected. It answers the new version; 0 or nothing when another value was there.
     - ``begin_read``: a transaction that sees one moment. ``balances``: of each ``account`` by ``id``, each with the
       server's address.
+    - ``row_key``: for an engine that demands a primary key, a last column that statements need not name.
     """
 
     driver: Literal["psycopg", "aiomysql"]
@@ -70,6 +71,7 @@ class SqlDialect:
     compare_and_set: LiteralString
     begin_read: LiteralString
     balances: LiteralString
+    row_key: LiteralString = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,4 +33,5 @@ DIALECT = SqlDialect(
     compare_and_set="UPDATE register SET v = %s, ver = LAST_INSERT_ID(ver + 1) WHERE k = %s AND v = %s",
     begin_read="START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
     balances="SELECT balance, @@wsrep_node_address FROM account ORDER BY id",
+    row_key=", id BIGINT AUTO_INCREMENT INVISIBLE PRIMARY KEY",
 )

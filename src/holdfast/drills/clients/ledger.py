@@ -15,7 +15,8 @@ WRITE, READ, READ_REPLICA = "sql write", "sql read", "sql read replica"
 # In a session that does nothing else: it never waits for a standby, so nothing but the route ends it.
 READ_KEPT = "sql read in a kept session"
 # No unique constraint: what is done twice must show.
-TABLES = ("CREATE TABLE ledger (run text, session text, seq int)",)
+# Without a key of its own: a row that is written twice must be there twice.
+TABLES = ("CREATE TABLE ledger (run text, session text, seq int{row_key})",)
 
 
 async def _keys(session: SqlSession, statement: LiteralString) -> tuple[tuple[str, ...], str]:

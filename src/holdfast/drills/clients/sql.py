@@ -76,7 +76,8 @@ async def at_leader(connector: SqlConnector, work: Callable[[SqlSession], Awaita
 
 async def set_up(connector: SqlConnector, statements: tuple[LiteralString, ...]) -> None:
     """Make the tables of the loads again; what an earlier drill left goes. Raises LoadError."""
-    words = (*connector.dialect.drop, *connector.dialect.create, *statements)
+    dialect = connector.dialect
+    words = (*dialect.drop, *dialect.create, *(each.replace("{row_key}", dialect.row_key) for each in statements))
     await at_leader(connector, partial(_run_all, statements=words), SETUP_TIMEOUT_S)
 
 
