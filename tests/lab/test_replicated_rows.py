@@ -147,12 +147,9 @@ def test_status_says_what_all_writes_wait_for(site: LabCluster) -> None:
     assert orders.lost == set()
 
 
-def test_a_replica_that_cannot_keep_up_stands_aside(
-    site: LabCluster, measured: Measured, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: Measured) -> None:
     writer, lab = site.leader("galera"), site.lab.plan.name
     host = next(each for each in "cb" if each != writer)
-    monkeypatch.setattr(slow_disk, "WRITES_PER_S", 20)
     load = "BEGIN NOT ATOMIC FOR i IN 1 .. 4000 DO INSERT INTO orders VALUES (); END FOR; END"
     with Orders(site) as orders:
         slow_disk.slow(lab, host)
