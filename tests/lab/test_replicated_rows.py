@@ -150,17 +150,18 @@ def test_status_says_what_all_writes_wait_for(site: LabCluster) -> None:
 def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: Measured) -> None:
     writer, lab = site.leader("galera"), site.lab.plan.name
     host = next(each for each in "cb" if each != writer)
-    load = "BEGIN NOT ATOMIC FOR i IN 1 .. 4000 DO INSERT INTO orders VALUES (); END FOR; END"
+    begun = site.inside(host, "date", "+@%s").strip()
+    load = "BEGIN NOT ATOMIC FOR i IN 1 .. 3000 DO INSERT INTO orders VALUES (); END FOR; END"
     with Orders(site) as orders:
         slow_disk.slow(lab, host)
         try:
             begun_s = time.monotonic()
-            assert sql(site, f"DELIMITER //\n{load}//") == ""
-            measured("4,000 commits took (s)", took_s := time.monotonic() - begun_s)
+            assert sql(site, f"SET max_statement_time = 60;\nDELIMITER //\n{load}//") == ""
+            measured("3,000 commits took (s)", took_s := time.monotonic() - begun_s)
         finally:
             slow_disk.free(lab, host)
         measured("healthy by itself after (s)", site.ready(180))
-    said = site.inside(host, "journalctl", "--no-pager", "--output=cat", "--since=-5min", "-u", STATUS_UNIT)
+    said = site.inside(host, "journalctl", "--no-pager", "--output=cat", f"--since={begun}", "-u", STATUS_UNIT)
     measured("the member said", said.strip().splitlines()[-3:])
     measured("longest time without an order (s)", orders.longest_gap_s)
     assert said.splitlines()[-2:] == ["cannot keep up: standing aside", "has caught up: serving again"]

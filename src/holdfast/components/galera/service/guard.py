@@ -72,7 +72,10 @@ class Guard:
 
     def _signs(self, server: ServerStatus, elapsed_s: float) -> Signs:
         self._silent_s += elapsed_s
-        self._pausing_s = pausing(self._pausing_s, server.pauses, elapsed_s)
+        # A slow member asks for a pause only a third of the time, though nearly all time is spent in one (measured).
+        # Its queue stays at the limit.
+        pauses = server.pauses or (server.queue >= FC_LIMIT and not server.stands_aside)
+        self._pausing_s = pausing(self._pausing_s, pauses, elapsed_s)
         self._caught_up_s = self._caught_up_s + elapsed_s if server.queue < FC_LIMIT else 0.0
         # Counted while it pauses the others only: it may lag for hours.
         held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0
