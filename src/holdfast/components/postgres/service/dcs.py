@@ -48,6 +48,12 @@ class Dcs:
         put = {"request_put": {"key": key, "value": encoded(after)}}
         return bool(self._txn([put], compare=[{"key": key, "result": "EQUAL", **same}]).get("succeeded"))
 
+    def remove_if(self, name: str, value: str) -> None:
+        """Delete a key if it still has a value. Raises DcsError."""
+        key = self._key(name)
+        same = {"key": key, "result": "EQUAL", "target": "VALUE", "value": encoded(value)}
+        self._txn([{"request_delete_range": {"key": key}}], compare=[same])
+
     def pending_restore(self) -> RestoreNote | None:
         """Return the restore that has not ended, if there is one. Raises DcsError, Malformed."""
         text = self.texts(RESTORE).get(RESTORE)

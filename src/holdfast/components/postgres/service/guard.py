@@ -19,7 +19,7 @@ from holdfast.host.disks import DiskMonitor, lacks_room
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
-from .dcs import Dcs
+from .dcs import LEADER, Dcs
 from .facts import Facts, read_facts
 from .patroni_api import Api, Json, leader_of
 from .postmaster import PID_LINE, pid_file_number, pidfd
@@ -68,20 +68,29 @@ def claim_stall(dcs: Dcs) -> str:
     return ""
 
 
-def step_down(facts: Facts) -> None:
-    """Have Patroni shut down, and kill the postmaster if that does not end in time."""
-    data, postmaster = Path(facts.data), None
-    with suppress(OSError, ValueError, IndexError, Failed):
-        postmaster = pidfd(pid_file_number(data, PID_LINE), data)
+def step_down(facts: Facts, dcs: Dcs) -> None:
+    """Have Patroni shut down. If that does not end in time, kill the server and release its key. Raises DcsError."""
+    data = Path(facts.data)
     patroni = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
     if patroni.strip().isdigit() and int(patroni):
         with suppress(ProcessLookupError):
             os.kill(int(patroni), signal.SIGTERM)
-    if postmaster is not None:
-        if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
-            with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(postmaster, signal.SIGKILL)
-        os.close(postmaster)
+    if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1) and kill_server(data):
+        # Patroni waits for the disk, too, and its lease would last 20 s. A killed process acknowledges nothing more.
+        dcs.remove_if(LEADER, facts.name)
+
+
+def kill_server(data: Path) -> bool:
+    """Kill the postmaster and its children; return whether there was one."""
+    try:
+        pid = pid_file_number(data, PID_LINE)
+        os.close(pidfd(pid, data))
+    except (OSError, ValueError, IndexError, Failed):
+        return False
+    # Stopped first, so that it starts no child while they are counted.
+    os.kill(pid, signal.SIGSTOP)
+    commands.kill_family(pid)
+    return True
 
 
 def react(facts: Facts, fault: str) -> str:
@@ -95,7 +104,7 @@ def react(facts: Facts, fault: str) -> str:
     why = obstacle(cluster, api.try_to_ask("/config"), sick)
     if why := why or ("" if lacks_room(Path(facts.data)) else claim_stall(dcs)):
         return f"the leader's disk is full or stalled, but it stays: {why}"
-    step_down(facts)
+    step_down(facts, dcs)
     return f"the leader has stepped down: {fault}"
 
 
