@@ -24,13 +24,13 @@ WELL = MemberState("runs", "replica", state=4, members=("a", "b", "c"))
 SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")
 
 
-def test_a_disk_is_stalled_after_eight_seconds_without_a_quick_write(tmp_path: Path) -> None:
+def test_a_disk_is_stalled_after_seven_seconds_without_a_quick_write(tmp_path: Path) -> None:
     disk = disks.DiskMonitor(tmp_path)
-    for second in range(8):
+    for second in range(7):
         disk.tick(second)
-    assert (disk.fault(), "7 s" in disk.fault(disks.DOUBT_S)) == ("", True)
-    disk.tick(8)
-    assert "8 s" in disk.fault()
+    assert (disk.fault(), "6 s" in disk.fault(disks.DOUBT_S)) == ("", True)
+    disk.tick(7)
+    assert "7 s" in disk.fault()
     disk.start()
     assert holds_within(lambda: not disk.fault(), 10)
     assert list(tmp_path.iterdir()) == []

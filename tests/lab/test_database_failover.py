@@ -90,7 +90,7 @@ DRILLS = (
     "site-loss",
     "slow-leader",
 )
-# Seconds without a write. A disk is given 8 s before it counts as hanging.
+# Seconds without a write. A disk is given 7 s before it counts as hanging.
 DISK_DRILLS = {
     "leader-disk-full": 10.0,
     "replica-disk-full": 10.0,

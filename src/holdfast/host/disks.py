@@ -26,7 +26,7 @@ FULL_INODES = 100
 WRITE_EVERY_S, QUICK_S = 2.0, 1.0
 # Without a quick write for the first time, a disk is in doubt; after the second, it is stalled. (A rotating disk
 # under a drill's load has pauses of 3 s.)
-DOUBT_S, STALLED_S = 4.0, 8.0
+DOUBT_S, STALLED_S = 4.0, 7.0
 # No look counts for more: a machine that was paused must not blame its disk.
 SLICE_S = 1.0
 # How often the disk of a repository is looked at while a backup runs.
