@@ -20,7 +20,8 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 MIB = 2**20
 # With less than the first a database is about to get stuck. It starts only with the second, so that it does not flap.
-FULL_MIB, ROOM_MIB = 16, 64
+# (A dcs member that dies of a full disk frees 61 MiB.)
+FULL_MIB, ROOM_MIB = 16, 128
 FULL_INODES = 100
 # A small write is flushed this often. It is quick if that takes less than a second.
 WRITE_EVERY_S, QUICK_S = 2.0, 1.0

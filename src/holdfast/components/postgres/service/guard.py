@@ -24,7 +24,7 @@ from .facts import Facts, read_facts
 from .patroni_api import Api, Json, leader_of
 from .postmaster import PID_LINE, pid_file_number, pidfd
 
-POLL_S, RETRY_S = 0.5, 2.0
+POLL_S, RETRY_S = 0.5, 1.0
 # A clean shutdown spares it a rewind. One that takes longer waits for the disk.
 SHUTDOWN_S = 2.0
 # The key in the dcs that says when a leader last stepped down for a stalled disk (Unix time).
@@ -69,34 +69,35 @@ def claim_stall(dcs: Dcs) -> str:
 
 
 def step_down(facts: Facts, dcs: Dcs) -> None:
-    """Have Patroni shut down. If that does not end in time, kill the server and release its key. Raises DcsError."""
+    """Have Patroni shut down, kill a server that does not end in time, and release the key. Raises as `react`."""
     data = Path(facts.data)
     patroni = commands.systemctl("show", "--property=MainPID", "--value", facts.unit, timeout_s=SHUTDOWN_S).stdout
     if patroni.strip().isdigit() and int(patroni):
         with suppress(ProcessLookupError):
             os.kill(int(patroni), signal.SIGTERM)
-    if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1) and kill_server(data):
-        # Patroni waits for the disk, too, and its lease would last 20 s. A killed process acknowledges nothing more.
-        dcs.remove_if(LEADER, facts.name)
+    if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
+        kill_server(data)
+    # Patroni may wait for the disk, or lose its dcs member to it, and its lease would last 20 s.
+    dcs.remove_if(LEADER, facts.name)
 
 
-def kill_server(data: Path) -> bool:
-    """Kill the postmaster and its children; return whether there was one."""
-    try:
+def kill_server(data: Path) -> None:
+    """Kill the postmaster and its children, if it runs: they acknowledge nothing more. Raises OSError."""
+    with suppress(FileNotFoundError, ProcessLookupError, ValueError, IndexError, Failed):
         pid = pid_file_number(data, PID_LINE)
         os.close(pidfd(pid, data))
-    except (OSError, ValueError, IndexError, Failed):
-        return False
-    # Stopped first, so that it starts no child while they are counted.
-    os.kill(pid, signal.SIGSTOP)
-    commands.kill_family(pid)
-    return True
+        # Stopped first, so that it starts no child while they are counted.
+        os.kill(pid, signal.SIGSTOP)
+        commands.kill_family(pid)
 
 
 def react(facts: Facts, fault: str) -> str:
-    """Step down if this member leads and may, else tell the others; return what is to be said. Raises DcsError."""
+    """Step down if this member leads and may, else tell the others; return what to say. Raises DcsError, OSError."""
     api, dcs = Api(facts.url, facts.tls), Dcs(facts)
     cluster = api.try_to_ask("/cluster")
+    if not cluster and not Path(facts.data, "postmaster.pid").exists():
+        # Patroni has ended with its server, perhaps before it could do this.
+        dcs.remove_if(LEADER, facts.name)
     if leader_of(cluster.get("members", ())) != facts.name:
         dcs.change({SICK + facts.name: str(time.time())})
         return ""
