@@ -93,7 +93,7 @@ def build(context: Context) -> tuple[Part, ...]:
         ),
         Unit(names.unit, verify=_verification(context)),
         *site_parts(context, scripts, _archive(context)),
-        *_guard(context, scripts),
+        *_guard(context),
         *_maintenance(context),
         *_steps(context),
     )
@@ -166,10 +166,12 @@ def _facts(context: Context) -> dict[str, object]:
     }
 
 
-def _guard(context: Context, programs: tuple[Part, ...]) -> tuple[Part, ...]:
+def _guard(context: Context) -> tuple[Part, ...]:
     """Return the service that runs `service/guard.py`, where another member could take over."""
     names = own_names(context)
-    words = {"layer": context.layer.name, "command": names.program("guard"), "digest": digest(programs)}
+    # Of its code only: a restart makes `apply` take turns, and it reads its facts when it needs them.
+    version = digest(package(__package__, PACKAGE, ("dcs", "facts", "guard", "patroni_api", "postmaster")))
+    words = {"layer": context.layer.name, "command": names.program("guard"), "digest": version}
     service = render(__package__, "guard.service.j2", **words)
     return running_unit(names.guard, service) if context.peers[1:] else ()
 

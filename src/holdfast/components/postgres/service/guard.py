@@ -109,9 +109,9 @@ def react(facts: Facts, fault: str) -> str:
     return f"the leader has stepped down: {fault}"
 
 
-def main(facts: Facts) -> None:
-    """Watch the disk until systemd stops this daemon."""
-    disk, said, next_s = DiskMonitor(Path(facts.data)), "", 0.0
+def main(path: str) -> None:
+    """Watch the disk until systemd stops this daemon. ``path``: of the facts, which change with the hosts."""
+    disk, said, next_s = DiskMonitor(Path(read_facts(path).data)), "", 0.0
     disk.start()
     for _ in polls(FOREVER, POLL_S):
         disk.tick(time.monotonic())
@@ -119,7 +119,7 @@ def main(facts: Facts) -> None:
             said = ""
         elif time.monotonic() >= next_s:
             try:
-                words = react(facts, fault)
+                words = react(read_facts(path), fault)
             except (DcsError, OSError) as error:
                 words = f"its disk is full or stalled, but nothing can be done: {error}"
             if words not in ("", said):
@@ -128,4 +128,4 @@ def main(facts: Facts) -> None:
 
 
 if __name__ == "__main__":
-    main(read_facts(sys.argv[1]))
+    main(sys.argv[1])
