@@ -46,12 +46,6 @@ def used_percent(folder: Path) -> float:
     return 100 * used / max(1, used + found.f_bavail)
 
 
-def size_bytes(folder: Path) -> int:
-    """Return the size of a folder's disk. Raises OSError."""
-    found = os.statvfs(_existing(folder))
-    return found.f_blocks * found.f_frsize
-
-
 def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
     """Say that a folder's disk is full; "" if users other than root can write so much to it. Raises OSError."""
     found = os.statvfs(_existing(folder))

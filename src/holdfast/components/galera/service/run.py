@@ -6,6 +6,7 @@ server. A database with backups never starts empty unless `seed.py`, or a person
 
 import os
 import re
+import shutil
 import sys
 import time
 from collections.abc import Mapping
@@ -91,7 +92,7 @@ def main(facts: Facts) -> None:
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    limit = binlog_limit(disks.size_bytes(DATA), facts.parameters.read_text())
+    limit = binlog_limit(shutil.disk_usage(DATA).total, facts.parameters.read_text())
     os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
 
 
