@@ -163,13 +163,26 @@ def opened(pid: int) -> Iterator[str]:
 def test_ctrl_c_is_one_sentence(desk: Desk) -> None:
     """A folder that is watched has an address where nobody answers, so that the verb waits when it is interrupted."""
     watching = subprocess.Popen(
-        [*CLI, "status", "--watch"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [*CLI, "status", "--watch"],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
     )
-    while "socket" not in " ".join(opened(watching.pid)):
+    while not any(each.startswith("socket:") for each in opened(watching.pid)):
         time.sleep(0.05)
     watching.send_signal(signal.SIGINT)
     _, said = watching.communicate(timeout=30)
     assert (watching.returncode, said) == (Exit.INTERRUPTED, "interrupted; nothing was changed\n")
+
+
+def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
+    def interrupted(_name: str) -> None:
+        raise KeyboardInterrupt
+
+    desk.monkeypatch.setattr("holdfast.cli.verbs.import_module", interrupted)
+    for words in (("apply",), ("backup", "run")):
+        assert desk.holdfast(*words) == (Exit.INTERRUPTED, "", "interrupted; nothing was changed\n")
 
 
 # Commands on servers

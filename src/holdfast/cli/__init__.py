@@ -2,6 +2,7 @@
 
 import atexit
 import gc
+import signal
 import sys
 from typing import Annotated
 
@@ -36,6 +37,8 @@ def holdfast(
 
 def main() -> None:
     """Run the command line. Exit codes are those of `Exit`."""
+    # Ctrl-C waits until `VerbGroup.invoke` can answer it: Typer would end without a word.
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     # A command makes many values and few that die: looking for those takes a tenth of its time.
     gc.set_threshold(50_000, 20, 20)
     # At its end Python would look once more, through all that was imported: another tenth.

@@ -4,6 +4,7 @@
 it is called, so that nobody waits for the imports of all the others. `tests/test_command_line.py` loads every one.
 """
 
+import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
 from importlib import import_module
@@ -317,9 +318,12 @@ class VerbGroup(TyperGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run a verb; what goes wrong in ways we know ends in words and with an exit code, never as a traceback."""
         try:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
             return super().invoke(ctx)
         except KeyboardInterrupt:
-            section = VERBS[f"{self.words} {ctx.invoked_subcommand}".strip()].section
+            # No verb is invoked while its module is still being loaded.
+            verb = VERBS.get(f"{self.words} {ctx.invoked_subcommand}".strip())
+            section = verb.section if verb else LOOK
             raise end(StoppedError(f"interrupted; {AFTER_CTRL_C[section]}"), ctx) from None
         except BrokenPipeError:
             raise
