@@ -14,10 +14,12 @@ from .decision import READY, RUNS
 from .facts import SOCKET, Facts, read_facts
 from .peers import state_of, states
 from .roles import SYNCED
-from .session import Session, quoted
+from .session import Session, SqlError, quoted
 from .state import Seeding
 
 TIMEOUT_S = 60.0
+# A synced member refuses statements for a moment when it becomes a donor, which it does once for each new member.
+NOT_READY, ATTEMPTS = 1047, 5
 # The other site reads the binlog, and makes dumps.
 REPLICATOR = "holdfast_site"
 REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
@@ -93,7 +95,18 @@ def main(facts: Facts, session: Session, act: str) -> None:
     wanted = records.read(dict[str, list[str]], facts.accounts)
     if act == "check":
         sys.exit(1 if missing(session, wanted) or not has_time_zones(session) else 0)
-    wait_for_server(facts)
+    for attempt in reversed(range(ATTEMPTS)):
+        wait_for_server(facts)
+        try:
+            provide(session, wanted)
+            break
+        except SqlError as error:
+            if error.code != NOT_READY or not attempt:
+                raise
+
+
+def provide(session: Session, wanted: dict[str, list[str]]) -> None:
+    """Make what is missing. Raises Failed."""
     if not has_time_zones(session):
         commands.pipe(TIME_ZONES, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S).checked()
     for name in missing(session, wanted):
