@@ -67,6 +67,20 @@ def test_a_storage_elsewhere_is_looked_after_by_a_host_that_has_files() -> None:
     assert [each["kept"] for each in settings(made, "a")["places"]] == [True, True]
 
 
+@pytest.mark.parametrize("text", [TEXT, TEXT.replace("{hosts: [d]}, ", "")], ids=["on a host", "elsewhere only"])
+def test_a_web_host_has_no_way_to_the_backups_of_databases(text: str) -> None:
+    text = text.replace("database: {hosts: [a, b, c]}", "database: {engine: galera, hosts: [a, b, c]}")
+    made = design(text.replace("10.5.0.4}", "10.5.0.4, web: 10.5.0.5}").replace("[a], files", "[web], files"))
+    files = {
+        host: {part.path for part in made.parts[Member("restic", host)] if isinstance(part, File)}
+        for host in ("a", "web")
+    }
+    secret = {"/etc/restic/databases.key", "/etc/restic/databases-host.pem"}
+    assert (files["a"] & secret, files["web"] & secret) == (secret, set())
+    assert settings(made, "web")["stores"] == []
+    assert ":8433" not in settings(made, "a")["stores"][0]["repository"]
+
+
 def test_files_that_nobody_saves_are_a_finding() -> None:
     alone = design(TEXT[: TEXT.index("  backup:")].replace("hosts: [b]", "hosts: [b, d]"))
     assert "nobody saves these files" in [each.what for each in weaknesses(alone.spec)]

@@ -158,7 +158,7 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
 def served(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
     """Return the repositories that a host makes backups for: its own, and on one host also those elsewhere.
 
-    ``sources``: the hosts that have something to back up.
+    ``sources``: the hosts that may do so when none has a repository.
     """
     every = repositories(spec, layer)
     agent = next((each.host for each in every if each.host), "") or max(sources, default="")

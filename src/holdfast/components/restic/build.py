@@ -1,9 +1,10 @@
 """What saves the files of a host, and what lets other hosts save theirs here."""
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
+from dataclasses import dataclass
 
-from holdfast.components.restic.spec import has_database, looked_after, owners, storages
+from holdfast.components.restic.spec import has_database, looked_after, opens_stores, owners, storages
 from holdfast.components.restic.state import SEALED
 from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
@@ -17,49 +18,75 @@ from holdfast.model.storage import BackupOptions, Repository, Sftp, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, StoreTerms, Terms
 
-# The first takes the connections of other hosts, and starts the server that listens on the second.
-PORT, INNER_PORT = 8433, 8434
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
 PROGRAM = f"{LIBRARY}/restic-files"
 KEY, STORE_KEY = "backup/files", "backup/databases"
-# The repository of databases: on a host inside that of files, for one server to have both; elsewhere beside it.
-STORE = "databases"
-KEPT = "/var/lib/restic/repository"
 KNOWN = "/var/lib/restic/known"
 UNITS = "/etc/systemd/system"
-SOCKET, SERVER, DOOR = "restic-door.socket", "restic-server.service", "restic-door.service"
-REPOSITORY, REPOSITORY_SOCKET = "restic-repository.service", "/run/restic-repository/socket"
+SOCKET, SERVER, DOOR, REPOSITORY = "door.socket", "server.service", "door.service", "repository.service"
 TIMER, UPKEEP, CHECK = "restic-upkeep.timer", "restic-upkeep.service", "restic-check.service"
 STATE_TIMER, STATE_UNIT = "restic-state.timer", "restic-state.service"
 
 
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """Where a repository host takes one kind of backups. Each has its own CA: a web host reaches only one.
+
+    ``name``: the repository's folder in a storage elsewhere; ``folder``: on a host. ``port`` takes the connections of
+    other hosts, and starts the server that listens on the next one. ``prefix``: of its units and certificates.
+    """
+
+    name: str
+    folder: str
+    port: int
+    purpose: str
+    prefix: str = ""
+
+    def unit(self, part: str) -> str:
+        """Return the name of one of its units."""
+        return f"restic-{self.prefix}{part}"
+
+
+FILES = Endpoint("files", "/var/lib/restic/repository", 8433, "saved-files")
+DATABASES = Endpoint("databases", "/var/lib/restic/databases", 8435, "saved-databases", "databases-")
+
+
+def endpoints(spec: Spec, layer: Layer, host: str) -> tuple[Endpoint, ...]:
+    """Return the kinds of backups that a host makes or keeps."""
+    return (FILES, DATABASES) if opens_stores(spec, layer, host) else (FILES,)
+
+
+def _keeps(spec: Spec, layer: Layer, host: str) -> bool:
+    return any(each.host == host for each in repositories(spec, layer))
+
+
 def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
     """An application on the same host starts when its files are there; of its member only the terms are needed."""
-    keeps = any(each.host == host.name for each in repositories(spec, layer))
+    own = endpoints(spec, layer, host.name)
     return Declaration(
         offers=tuple(_offers(spec, layer, host)),
         needs=(
             Need("kept-files", scope="here", first=False, optional=True, flow=False),
             Need("shared-folder", scope="here", optional=True, flow=False),
         ),
-        peers=(Peer(PORT, "files of applications"),),
-        ports=(INNER_PORT,) if keeps else (),
-        identities=("saved-files",),
+        peers=tuple(Peer(each.port, f"backups of {each.name}") for each in own),
+        ports=tuple(each.port + 1 for each in own if _keeps(spec, layer, host.name)),
+        identities=tuple(each.purpose for each in own),
     )
 
 
 def _offers(spec: Spec, layer: Layer, host: Host) -> Iterable[Offer[Terms]]:
     if owners(spec, host.name):
-        yield Offer(SavedFilesTerms(), PORT)
+        yield Offer(SavedFilesTerms(), FILES.port)
     if has_database(spec, host.name):
-        yield Offer(StoreTerms(tuple(each.place for each in repositories(spec, layer)), PROGRAM), PORT)
+        yield Offer(StoreTerms(tuple(each.place for each in repositories(spec, layer)), PROGRAM), DATABASES.port)
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     host, every = context.host.name, repositories(context.spec, context.layer)
-    keeps = any(each.host == host for each in every)
+    own, keeps = endpoints(context.spec, context.layer, host), _keeps(context.spec, context.layer, host)
     return (
         Package("restic"),
         Package("python3"),
@@ -67,29 +94,23 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory(FOLDER, mode=0o700),
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
-        *(_store_key() if _opens_stores(context) else ()),
-        *_certificates(host, keeps),
+        *(_store_key() if DATABASES in own else ()),
+        *(part for each in own for part in _certificates(each, host, keeps)),
         *(part for each in every for part in _storage(each)),
-        _settings(context, every),
+        _settings(context, own),
         launcher("restic-files", f"{PACKAGE} "),
         *package(__package__, PACKAGE),
-        *(_server(context) if keeps else ()),
+        *((Package("restic-rest-server"), Package("socat")) if keeps else ()),
+        *(part for each in own if keeps for part in _server(each, context.host.address)),
         *_units(TIMER, UPKEEP, CHECK),
         *(_units(STATE_TIMER, STATE_UNIT) if storages(context) else ()),
         *map(_first_files, owners(context.spec, host)),
     )
 
 
-def _opens_stores(context: Context) -> bool:
-    """Tell whether a host makes or keeps backups of databases. One that only has files gets no key to them."""
-    spec = context.spec
-    any_database = any(has_database(spec, host.name) for host in spec.hosts)
-    return has_database(spec, context.host.name) or (any_database and bool(looked_after(context)))
-
-
 def _store_key() -> Iterable[Part]:
     yield Secret(STORE_KEY, length=48, kept=KEY_IS_KEPT)
-    yield File(f"{FOLDER}/{STORE}.key", value(STORE_KEY), mode=0o600, sensitive=True)
+    yield File(f"{FOLDER}/{DATABASES.name}.key", value(STORE_KEY), mode=0o600, sensitive=True)
 
 
 def _first_files(name: str) -> Step:
@@ -98,12 +119,13 @@ def _first_files(name: str) -> Step:
     return Step(f"files of {name}", (PROGRAM, "first", name), are_here, timeout_s=DATA_TIMEOUT_S)
 
 
-def _certificates(host: str, keeps: bool) -> Iterable[Part]:
+def _certificates(endpoint: Endpoint, host: str, keeps: bool) -> Iterable[Part]:
     # The server reads them at its start, and does not end while clients keep coming.
-    unit, effect = (SERVER, Effect.RELOAD) if keeps else ("", Effect.NONE)
-    own = f"{value(f'pki/saved-files/{host}.crt')}\n{value(f'pki/saved-files/{host}.key')}\n"
-    yield File(f"{FOLDER}/ca.crt", value("pki/ca/saved-files.crt"), unit=unit, effect=effect)
-    yield File(f"{FOLDER}/host.pem", own, mode=0o600, unit=unit, effect=effect, sensitive=True)
+    unit, effect = (endpoint.unit(SERVER), Effect.RELOAD) if keeps else ("", Effect.NONE)
+    path, name = f"{FOLDER}/{endpoint.prefix}", f"pki/{endpoint.purpose}/{host}"
+    own = f"{value(f'{name}.crt')}\n{value(f'{name}.key')}\n"
+    yield File(f"{path}ca.crt", value(f"pki/ca/{endpoint.purpose}.crt"), unit=unit, effect=effect)
+    yield File(f"{path}host.pem", own, mode=0o600, unit=unit, effect=effect, sensitive=True)
 
 
 def _storage(each: Repository) -> Iterable[Part]:
@@ -117,20 +139,13 @@ def _storage(each: Repository) -> Iterable[Part]:
         yield File(f"{FOLDER}/{each.number}.{option}", value(f"{each.secrets}/{option}"), mode=0o600, sensitive=True)
 
 
-def _settings(context: Context, every: tuple[Repository, ...]) -> File:
-    host = context.host.name
-    kept = looked_after(context)
-    places = [
-        {"place": each.place, "kept": each in kept, "here": each.host == host}
-        | _way(context.spec, each, host, kept=each in kept)
-        for each in every
-    ]
+def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
     applications = (each.offer.terms for each in context.bound(KeptFilesTerms))
     text = {
-        "host": host,
+        "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
-        "places": places,
-        "stores": list(map(_store, places)) if _opens_stores(context) else [],
+        "places": _places(context, FILES),
+        "stores": [each | {"is_store": True} for each in _places(context, DATABASES) if DATABASES in own],
         "applications": {
             each.application: {"folders": each.folders, "user": each.user, "shared": each.shared}
             for each in applications
@@ -140,48 +155,53 @@ def _settings(context: Context, every: tuple[Repository, ...]) -> File:
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 
 
-def _store(place: Mapping[str, object]) -> dict[str, object]:
-    """Return the repository of databases in the place of one for files."""
-    folder = str(place["repository"]).removesuffix("/files").removesuffix("/")
-    return {**place, "repository": f"{folder}/{STORE}", "state": "", "is_store": True}
+def _places(context: Context, endpoint: Endpoint) -> list[dict[str, object]]:
+    """Return the repositories for one kind of backups, as the program on this host reads them."""
+    host, kept = context.host.name, looked_after(context)
+    return [
+        {"place": each.place, "kept": each in kept, "here": each.host == host}
+        | _way(context.spec, each, endpoint, host, sends_state=each in kept and endpoint is FILES)
+        for each in repositories(context.spec, context.layer)
+    ]
 
 
-def _way(spec: Spec, each: Repository, host: str, kept: bool) -> dict[str, object]:
-    """Return how a host reaches a repository; ``kept``: it looks after it, and sends the cluster's state there."""
+def _way(spec: Spec, each: Repository, endpoint: Endpoint, host: str, sends_state: bool) -> dict[str, object]:
+    """Return how a host reaches a repository; ``sends_state``: it sends the cluster's state to that place."""
     if each.elsewhere:
         files = f"{FOLDER}/{each.number}."
-        state = {"state": way_to(each.elsewhere, f"{spec.name}/{SEALED}", files)["repository"]} if kept else {}
-        return {**way_to(each.elsewhere, f"{spec.name}/files", files), **state}
+        sealed = way_to(each.elsewhere, f"{spec.name}/{SEALED}", files)["repository"]
+        state = {"state": sealed} if sends_state else {}
+        return {**way_to(each.elsewhere, f"{spec.name}/{endpoint.name}", files), **state}
     if each.host == host:
-        return {"repository": KEPT}
-    options = [f"--cacert={FOLDER}/ca.crt", f"--tls-client-cert={FOLDER}/host.pem"]
-    return {"address": (each.host, PORT), "repository": f"rest:https://{each.host}:{PORT}/", "options": options}
+        return {"repository": endpoint.folder}
+    return {
+        "address": (each.host, endpoint.port),
+        "repository": f"rest:https://{each.host}:{endpoint.port}/",
+        "certificates": (f"{FOLDER}/{endpoint.prefix}ca.crt", f"{FOLDER}/{endpoint.prefix}host.pem"),
+    }
 
 
-def _server(context: Context) -> Iterable[Part]:
-    """Return what lets others save their files here: a server that runs only while somebody does."""
-    yield Package("restic-rest-server")
-    yield Package("socat")
-    yield Directory(KEPT, mode=0o700)
+def _server(endpoint: Endpoint, address: str) -> Iterable[Part]:
+    """Return what lets others save backups here: a server that runs only while somebody does."""
+    yield Directory(endpoint.folder, mode=0o700)
+    server, socket = endpoint.unit(SERVER), endpoint.unit(SOCKET)
     # The server does not end while clients keep coming.
-    effects = {SERVER: (SERVER, Effect.RELOAD), SOCKET: (SOCKET, Effect.RESTART)}
-    for unit in (REPOSITORY, SERVER, DOOR, SOCKET):
+    effects = {SERVER: (server, Effect.RELOAD), SOCKET: (socket, Effect.RESTART)}
+    for part in (REPOSITORY, SERVER, DOOR, SOCKET):
         text = render(
             __package__,
-            f"{unit}.j2",
-            address=context.host.address,
-            port=PORT,
-            inner=INNER_PORT,
+            f"restic-{part}.j2",
+            endpoint=endpoint,
+            address=address,
             folder=FOLDER,
-            kept=KEPT,
-            server=SERVER,
-            repository=REPOSITORY,
-            socket=REPOSITORY_SOCKET,
+            server=server,
+            repository=endpoint.unit(REPOSITORY),
+            runtime=endpoint.unit("repository"),
             program=PROGRAM,
         )
-        affected, effect = effects.get(unit, (SOCKET, Effect.NONE))
-        yield File(f"{UNITS}/{unit}", text, unit=affected, effect=effect)
-    yield Unit(SOCKET)
+        affected, effect = effects.get(part, (socket, Effect.NONE))
+        yield File(f"{UNITS}/{endpoint.unit(part)}", text, unit=affected, effect=effect)
+    yield Unit(socket)
 
 
 def _units(timer: str, *services: str) -> Iterable[Part]:
@@ -191,6 +211,6 @@ def _units(timer: str, *services: str) -> Iterable[Part]:
 
 
 def data(context: Context) -> tuple[str, ...]:
-    """Return the folder of this host's repository, if it has one."""
-    keeps = any(each.host == context.host.name for each in repositories(context.spec, context.layer))
-    return (KEPT,) if keeps else ()
+    """Return the folders of this host's repositories, if it has some."""
+    spec, layer, host = context.spec, context.layer, context.host.name
+    return tuple(each.folder for each in endpoints(spec, layer, host) if _keeps(spec, layer, host))

@@ -27,7 +27,18 @@ def sources(spec: Spec) -> tuple[str, ...]:
 
 def looked_after(context: Context) -> tuple[Repository, ...]:
     """Return the repositories that a member initialises, prunes and verifies."""
-    return served(context.spec, context.layer, context.host.name, sources(context.spec))
+    return served(context.spec, context.layer, context.host.name, keepers(context.spec))
+
+
+def keepers(spec: Spec) -> tuple[str, ...]:
+    """Return the hosts that may look after a storage. That takes all keys, so database hosts come first."""
+    return tuple(host for host in sources(spec) if has_database(spec, host)) or sources(spec)
+
+
+def opens_stores(spec: Spec, layer: Layer, host: str) -> bool:
+    """Tell whether a host makes or keeps backups of databases. One that only has files gets no key to them."""
+    any_database = any(has_database(spec, each.name) for each in spec.hosts)
+    return has_database(spec, host) or (any_database and bool(served(spec, layer, host, keepers(spec))))
 
 
 def storages(context: Context) -> tuple[str, ...]:

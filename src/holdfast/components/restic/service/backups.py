@@ -120,12 +120,13 @@ def verify(repository: Repository) -> str:
 def list_backups() -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
     checks = read_checks()
+    damage = {each.place: checks[each.name].why for each in settings().stores if each.name in checks}
     found = ((each, checks.get(each.repository.place, RestoreTest())) for each in listings(settings().places))
     return [
         {
             "place": listing.repository.place,
             "backups": [each for each in listing.snapshots if each.application],
-            "error": listing.error or check.why,
+            "error": listing.error or check.why or damage.get(listing.repository.place, ""),
             "proven": check.proven,
         }
         for listing, check in found

@@ -87,7 +87,9 @@ def run(
     check_reachable(repository)
     key = f"--password-file={STORE_KEY if repository.is_store else KEY}"
     key = "--insecure-no-password" if repository.sealed else key
-    argv = (*by, ENGINE, "--repo", repository.repository, key, f"--cache-dir={CACHE}", *repository.options, *words)
+    tls = map("{}={}".format, ("--cacert", "--tls-client-cert"), repository.certificates or ())
+    flags = (key, f"--cache-dir={CACHE}", *tls, *repository.options)
+    argv = (*by, ENGINE, "--repo", repository.repository, *flags, *words)
     secrets = {name: Path(path).read_text().strip() for name, path in repository.secrets.items()}
     options = commands.Options(env=os.environ | repository.environment | secrets, stdout=stdout)
     try:

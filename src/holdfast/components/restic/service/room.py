@@ -16,7 +16,7 @@ from .settings import Repository
 
 # The REST server takes it for the config of a repository called so, and answers 200 while it is there.
 MARK = "full/config"
-FOLDER, UPKEEP = "/etc/restic", "restic-upkeep.service"
+UPKEEP = "restic-upkeep.service"
 ASK_TIMEOUT_S = 2.0
 
 
@@ -24,11 +24,12 @@ def refusal(repository: Repository) -> str:
     """Say why a repository takes no backups now; "" if it does, or does not tell."""
     if repository.here:
         return disks.refuses_backups(Path(repository.repository))
-    if not (repository.repository.startswith("rest:") and repository.address):
+    if not (repository.certificates and repository.address):
         return ""
+    authority, own = repository.certificates
     try:
-        context = ssl.create_default_context(cafile=f"{FOLDER}/ca.crt")
-        context.load_cert_chain(f"{FOLDER}/host.pem")
+        context = ssl.create_default_context(cafile=authority)
+        context.load_cert_chain(own)
         with closing(peers.connect("{}:{}".format(*repository.address), context, ASK_TIMEOUT_S)) as connection:
             connection.request("HEAD", f"/{MARK}")
             return disks.NO_BACKUPS if connection.getresponse().status == http.client.OK else ""

@@ -12,10 +12,11 @@ SETTINGS = Path("/etc/restic/files.json")
 class Repository:
     """``place``: its name for people; ``repository``: for restic, with ``options``, ``environment`` and ``secrets``.
 
-    ``secrets``: variable → file with its value. ``address``: where it listens. ``here``: it is on this host's disk.
-    ``kept``: this host creates, prunes and verifies it. ``state``: the repository beside it for the cluster's state,
-    which is ``sealed`` already and so has no password. ``is_store``: it is the second one of its place, which has the
-    backups of databases and a key of its own.
+    ``secrets``: variable → file with its value. ``address``: where it listens. ``certificates``: the files of its
+    CA and of this host, if another host has it. ``here``: it is on this host's disk. ``kept``: this host creates,
+    prunes and verifies it. ``state``: the repository beside it for the cluster's state, which is ``sealed`` already
+    and so has no password. ``is_store``: it is the second one of its place, which has the backups of databases and a
+    key of its own.
     """
 
     place: str
@@ -23,6 +24,7 @@ class Repository:
     kept: bool = False
     here: bool = False
     address: tuple[str, int] | None = None
+    certificates: tuple[str, str] | None = None
     options: tuple[str, ...] = ()
     environment: dict[str, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
