@@ -97,10 +97,10 @@ def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What was done with dumps, in order."""
     done: list[str] = []
 
-    def fetch(_source: object, file: Path) -> int:
+    def fetch(_source: object, file: Path) -> replication.Fetched:
         file.touch()
         done.append("fetch")
-        return 9
+        return replication.Fetched(file, (), 9)
 
     monkeypatch.setattr(site, "COPIES", tmp_path)
     monkeypatch.setattr(site, "logged", lambda *_: 0)

@@ -285,6 +285,8 @@ def test_a_lost_site_costs_what_was_announced(database: Database, measured: Meas
 
 def test_a_lost_site_keeps_what_only_it_had_and_follows(database: Database, measured: Measured) -> None:
     cluster, setup, before = database.cluster, SETUPS[database.engine], set_aside(database)
+    database.sql("CREATE OR REPLACE VIEW answer AS SELECT 42", database.writable()[0])
+    seconds_until(lambda: all(database.has_table("answer", host) for host in cluster.hosts))
     with apart(cluster):
         database.sql(f"CREATE TABLE {DIVERGED} (id INT PRIMARY KEY)", database.writable()[0])
         cluster.power("off", *hosts_at(cluster, "north"))
@@ -302,6 +304,7 @@ def test_a_lost_site_keeps_what_only_it_had_and_follows(database: Database, meas
     assert kept != before
     assert setup.trace in kept
     assert [host for host in cluster.hosts if database.has_table(DIVERGED, host)] == []
+    assert {database.sql("SELECT * FROM answer", host) for host in cluster.hosts} == {"42"}
 
 
 @only("galera", reason="one member follows for all, by Holdfast's choice; PostgreSQL's standby leader is Patroni's")

@@ -43,6 +43,7 @@ _OWNED = {
     "innodb_doublewrite": _DURABILITY,
     "innodb_flush_log_at_trx_commit": _DURABILITY,
     "innodb_force_recovery": _DURABILITY,
+    "log_bin_compress": ("point-in-time recovery reads the binlog", "remove it: backups compress it"),
     "innodb_log_group_home_dir": _FILES,
     "innodb_page_size": _FIRST,
     "innodb_read_only": _REPLICATION,

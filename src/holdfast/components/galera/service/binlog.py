@@ -1,4 +1,4 @@
-"""The binlog's format, as far as backups must know it: where each transaction begins, its number, and its time.
+"""The binlog's format, as far as backups must know it: its transactions, and how to replay them.
 
 All members give a transaction the same GTID (`wsrep_gtid_mode`), so the binlog of one goes on where that of another
 ends. Other numbers are of changes that a member made for itself alone.
@@ -6,7 +6,8 @@ ends. Other numbers are of changes that a member made for itself alone.
 
 import re
 import struct
-from collections.abc import Iterator
+from base64 import b64encode
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
 from holdfast.host.errors import Failed
@@ -14,6 +15,13 @@ from holdfast.host.errors import Failed
 MAGIC = b"\xfebin"
 _HEADER = struct.Struct("<IBIIIH")
 _QUERY, _FORMAT, _XID, _GTID, _GTID_LIST = 2, 15, 16, 162, 163
+_TABLE_MAP, _ROWS = 19, (23, 24, 25, 30, 31, 32)
+# Events about the file, comments, and values of one session, which Galera gives to no other member either.
+_IDLE = (3, 4, 5, 13, 14, 160, 161, _GTID_LIST)
+# The flag of a statement's last rows event.
+_LAST_ROWS = 1
+# The rows of one statement are replayed in pieces of about this size: all may be more than a packet takes.
+PIECE_BYTES = 4 * 2**20
 # A statement that is a transaction by itself, without a COMMIT behind it.
 _ALONE = 1
 _CHECKSUM_BYTES = 4
@@ -77,6 +85,36 @@ def transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
                 known = None
 
 
+def replaying(binlog: bytes, first: int, last: int) -> Iterator[str]:
+    """Yield the statements that replay the events between two offsets, which enclose transactions. Raises Failed.
+
+    Not `mariadb-binlog | mariadb`: that client splits text by other rules than the server, so an application could
+    hide a statement for the superuser in one of its own. Here no event is ever text.
+    """
+    tables, rows = bytearray(), bytearray()
+    for kind, _, begin, end, body in _events(binlog, range(256)):
+        if kind in _IDLE or not (kind == _FORMAT or first <= begin < last):
+            continue
+        if kind == _GTID:
+            yield from () if body[12] & _ALONE else ("START TRANSACTION",)
+        elif kind == _XID:
+            yield "COMMIT"
+        elif kind == _TABLE_MAP:
+            tables += binlog[begin:end]
+        elif kind in _ROWS:
+            rows += binlog[begin:end]
+            if body[6] & _LAST_ROWS or len(rows) >= PIECE_BYTES:
+                yield _applying(tables + rows)
+                tables, rows = bytearray() if body[6] & _LAST_ROWS else tables, bytearray()
+        else:
+            # The server refuses a kind that it cannot apply.
+            yield _applying(binlog[begin:end])
+
+
+def _applying(events: bytes | bytearray) -> str:
+    return f"BINLOG '{b64encode(events).decode()}'"
+
+
 def _statement(body: bytes) -> tuple[str, bytes]:
     """Return the database and the text of a statement."""
     begin = 13 + int.from_bytes(body[11:13], "little")
@@ -95,7 +133,7 @@ def dropped(database: str, statement: bytes) -> str:
     return f"{words} {name}" + (f" in {database}" if is_table and database and "." not in name else "")
 
 
-def _events(binlog: bytes, wanted: tuple[int, ...]) -> Iterator[tuple[int, int, int, int, bytes]]:
+def _events(binlog: bytes, wanted: Container[int]) -> Iterator[tuple[int, int, int, int, bytes]]:
     """Yield kind, time, begin, end and body of every whole event of some kinds. Raises Failed."""
     if binlog[: len(MAGIC)] != MAGIC:
         raise Failed("the file is no binlog")

@@ -9,14 +9,16 @@ galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
 import json
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import commands, records
+from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .binlog import Transaction, read_head, transactions
+from .binlog import Transaction, read_head, replaying, transactions
 from .facts import DATA, Facts, read_facts
+from .session import Session
 from .state import RecoveryTarget
 
 INDEX = DATA / "binlog.index"
@@ -26,7 +28,6 @@ HEAD_BYTES = 1 << 16
 LOADING = "holdfast_loading"
 # Objects of the programs here: nobody wants these back.
 OWN = ("holdfast.", LOADING)
-CLIENT = ("mariadb", "--no-defaults", "--binary-mode", "--skip-print-query-on-error")
 # One transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
 
@@ -85,11 +86,12 @@ def replay(file: Path, folder: Path, number: int, target: RecoveryTarget, domain
     new = [each for each in transactions(binlog, domain) if each.number > number]
     wanted = list(up_to(new, target))
     if wanted:
-        part = (f"--start-position={wanted[0].begin}", f"--stop-position={wanted[-1].end}")
-        client = (*CLIENT, f"--socket={folder / 'socket'}")
-        done = commands.pipe(("mariadb-binlog", "--no-defaults", *part, file), client, REPLAY_TIMEOUT_S)
-        if not done.ok:
-            raise Failed(f"{file.name} cannot be replayed after transaction {number}: {done.failure}")
+        with closing(Session(str(folder / "socket"))) as copy:
+            try:
+                for statement in replaying(binlog, wanted[0].begin, wanted[-1].end):
+                    copy.run(statement, REPLAY_TIMEOUT_S)
+            except Failed as error:
+                raise Failed(f"{file.name} cannot be replayed after transaction {number}: {error}") from None
     return {"number": wanted[-1].number if wanted else number, "reached": len(wanted) < len(new)}
 
 

@@ -24,7 +24,7 @@ from .session import Session, identifier, quoted
 from .survey import unsafe_tables
 
 OLD, NEW = "holdfast_old_", "holdfast_new_"
-CONVERTER = "holdfast_converter"
+CONFINED = "holdfast_confined_"
 LONGEST_NAME = 64
 KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Rows travel in pieces, so that a table may be larger than a write-set. An id of 0 stays.
@@ -54,6 +54,11 @@ def missing_key(session: Session, database: str, table: str) -> str:
     return f"ADD PRIMARY KEY ({identifier(numbered[0])})," if numbered else f"ADD {KEY},"
 
 
+def safe_form(session: Session, database: str, table: str) -> str:
+    """Return what ALTER TABLE needs to make a table safe. Raises Failed."""
+    return f"{missing_key(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
+
+
 def begin(session: Session, database: str, table: str) -> None:
     """Give a table its new form on each member, out of the application's reach. Raises Failed."""
     where = f"EVENT_OBJECT_SCHEMA = {quoted(database)} AND EVENT_OBJECT_TABLE = {quoted(table)}"
@@ -67,20 +72,20 @@ def begin(session: Session, database: str, table: str) -> None:
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
-    change = f"{missing_key(session, database, table)} ENGINE=InnoDB, ROW_FORMAT=DYNAMIC, KEY_BLOCK_SIZE=0"
+    change = safe_form(session, database, table)
     live, old = identifier(database, table), identifier(database, beside(OLD, table))
     session.query(f"ALTER TABLE {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
 
 
 @contextmanager
-def confined(session: Session, database: str) -> Iterator[Session]:
-    """Yield a session that reaches one database only: its application could swap a table for code. Raises Failed."""
-    user = f"{CONVERTER}@localhost"
+def confined(session: Session, database: str) -> Iterator[str]:
+    """Yield a user who reaches one database only: its application could swap a table for code. Raises Failed."""
+    name = f"{CONFINED}{sha256(database.encode()).hexdigest()[:8]}"
+    user = f"{name}@localhost"
     session.query(f"CREATE OR REPLACE USER {user} IDENTIFIED VIA unix_socket AS {quoted(USER)}", DATA_TIMEOUT_S)
     try:
         session.query(f"GRANT ALL ON {identifier(patterns(database)[0])}.* TO {user}", DATA_TIMEOUT_S)
-        with closing(Session(user=CONVERTER)) as own:
-            yield own
+        yield name
     finally:
         session.query(f"DROP USER {user}", DATA_TIMEOUT_S)
 
@@ -91,7 +96,7 @@ def finish(session: Session, database: str, table: str) -> str:
     names = ask(session, "COLUMN_NAME", "COLUMNS", database, beside(OLD, table), "AND IS_GENERATED = 'NEVER'")
     (next_id,) = ask(session, "COALESCE(AUTO_INCREMENT, 1)", "TABLES", database, beside(OLD, table))
     columns = ", ".join(map(identifier, names))
-    with confined(session, database) as own:
+    with confined(session, database) as user, closing(Session(user=user)) as own:
         for statement in (
             SETTINGS,
             f"CREATE OR REPLACE TABLE {new} LIKE {old}",

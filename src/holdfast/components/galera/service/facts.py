@@ -9,6 +9,7 @@ from .decision import LastView, read_last_view
 
 USER = "mysql"
 DATA = Path("/var/lib/mysql")
+LARGE_PACKETS = "--max-allowed-packet=1G"
 SOCKET = "/run/mysqld/mysqld.sock"
 # Replication from the other site has a name: Galera would obey the filters of the connection without one, too.
 SITE_CONNECTION = "other_site"

@@ -5,6 +5,7 @@ TARGET is a `state.RecoveryTarget` as JSON. One of the two names may be empty. N
 
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 from holdfast.host import commands, records
@@ -13,11 +14,14 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .archive_progress import record
 from .binlog_files import LOADING
-from .facts import SOCKET, Facts, facts_for_root
+from .convert import confined, safe_form
+from .facts import LARGE_PACKETS, SOCKET, Facts, facts_for_root
 from .restored_copy import sql, temporary_copy
-from .session import identifier, quoted
+from .session import Session, identifier, quoted
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
+from .stored_objects import create_all, dump_options, stored_objects
+from .survey import unsafe_tables
 
 LIVE = Path(SOCKET)
 SYSTEM_SCHEMAS = ("information_schema", "performance_schema", "sys", "mysql")
@@ -80,15 +84,28 @@ def drop_foreign_keys(copy: Path, database: str, table: str) -> None:
 
 
 def load(copy: Path, database: str, table: str = "") -> None:
-    """Dump a table, or all of a database, into the running server. Raises Failed."""
-    what = ("--skip-triggers", "--", database, table) if table else ("--routines", "--triggers", "--", database)
+    """Load a table, or all of a database, from a copy into the running server. Raises Failed."""
+    with closing(Session(str(copy))) as source:
+        make_safe(source, database, table)
+        objects = [] if table else list(stored_objects(source, database))
     # No lock of a table reaches the other members. A DROP would be the last one, which `--before-drop` looks for.
     how = ("--single-transaction", "--skip-add-locks", "--skip-disable-keys", "--skip-add-drop-table")
-    dump = (*AS_SERVER, "mariadb-dump", "--no-defaults", f"--socket={copy}", *how, *what)
-    client = (*AS_SERVER, "mariadb", "--no-defaults", f"--socket={LIVE}", "--binary-mode", "--", database)
-    result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
+    what = (*dump_options(objects), "--", database, *filter(None, (table,)))
+    dump = (*AS_SERVER, "mariadb-dump", "--no-defaults", f"--socket={copy}", LARGE_PACKETS, *how, *what)
+    with closing(Session()) as live, confined(live, database) as user:
+        login = (f"--socket={LIVE}", f"--user={user}", LARGE_PACKETS)
+        client = (*AS_SERVER, "mariadb", "--no-defaults", *login, "--binary-mode", "--", database)
+        result = commands.pipe(dump, client, DATA_TIMEOUT_S, cwd="/")
     if not result.ok:
         raise Failed(f"{table or database} cannot be loaded: {result.stderr.strip() or result.failure}")
+    create_all(objects)
+
+
+def make_safe(copy: Session, database: str, table: str) -> None:
+    """Give the tables of a copy the engine and the key without which the running server refuses them."""
+    for of, name, *_ in unsafe_tables(copy):
+        if of == database and table in ("", name):
+            copy.query(f"ALTER TABLE {identifier(of, name)} {safe_form(copy, of, name)}", DATA_TIMEOUT_S)
 
 
 def has_tables(database: str, table: str = "") -> bool:

@@ -3,23 +3,26 @@
 import gzip
 import json
 import re
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, files
+from holdfast.host.errors import Failed
 
 from .accounts import REPLICATOR
-from .facts import SITE_CONNECTION, SOCKET, Facts
-from .session import Session, quoted
+from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, Facts
+from .session import RemoteSession, Session, quoted
+from .stored_objects import StoredObject, create_all, dump_options, stored_objects
+from .survey import unsafe_tables
 
 CONNECTION = quoted(SITE_CONNECTION)
 # Each site has its own accounts and its own writer.
 LOCAL = ("mysql", "sys", "holdfast")
 LOCAL_LOGIN = (f"--socket={SOCKET}",)
-LARGE = "--max-allowed-packet=1G"
 # No lock of a table reaches the other members.
 DUMP = (
-    *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE),
+    *("--all-databases", "--add-drop-database", "--routines", "--events", "--hex-blob", LARGE_PACKETS),
     *("--single-transaction", "--master-data=2", "--skip-add-locks", "--skip-disable-keys"),
     *(f"--ignore-database={name}" for name in LOCAL),
 )
@@ -29,6 +32,7 @@ TRANSIENT = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 TIMEOUT_S, SOURCE_TIMEOUT_S = 30.0, 5.0
 # A dump and its loading grow with the data.
 DUMP_TIMEOUT_S = 7 * 86400.0
+_DATABASES = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1"
 _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
     'runs', Slave_IO_Running <> 'No' AND Slave_SQL_Running = 'Yes' AND Last_IO_Errno = 0,
     'busy', Slave_SQL_Running = 'Yes' AND Slave_SQL_State NOT LIKE '%read all relay log%',
@@ -62,10 +66,34 @@ class Source:
         tls = (f"--ssl-ca={self.facts.tls}/ca.crt", "--ssl-verify-server-cert")
         return (f"--host={self.address}", f"--port={self.facts.port}", f"--user={REPLICATOR}", *tls)
 
+    def session(self) -> "closing[RemoteSession]":
+        """Return a session there."""
+        facts = self.facts
+        return closing(RemoteSession(self.address, facts.port, REPLICATOR, self.password, f"{facts.tls}/ca.crt"))
+
     def query(self, statement: str) -> str:
         """Return its answer. Raises Failed."""
-        argv = ("mariadb", "--no-defaults", *self.login, "-NBe", statement)
-        return commands.output(argv, SOURCE_TIMEOUT_S, env=_environment(self.password)).strip()
+        with self.session() as session:
+            return "".join(session.query(statement, SOURCE_TIMEOUT_S))
+
+    def stored_objects(self) -> tuple[StoredObject, ...]:
+        """Return those of all databases that are copied. Raises Failed, also for tables that we would refuse."""
+        with self.session() as session:
+            if unsafe := [f"{of}.{name}" for of, name, *_ in unsafe_tables(session)]:
+                raise Failed(
+                    f"{unsafe[0]} at the other site cannot be copied until it is converted: see status there"
+                )
+            databases = [each for each in session.query(_DATABASES, TIMEOUT_S) if each not in LOCAL]
+            return tuple(each for database in databases for each in stored_objects(session, database))
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    """A source's data after its transaction ``start``: a dump in a ``file``, and the ``objects`` that this lacks."""
+
+    file: Path
+    objects: tuple[StoredObject, ...]
+    start: int
 
 
 def _environment(password: str = "") -> dict[str, str]:
@@ -114,30 +142,36 @@ def connect(session: Session, source: Source, after: int) -> None:
         session.query(statement, TIMEOUT_S)
 
 
-def dump(file: Path, login: tuple[str, ...] = LOCAL_LOGIN, password: str = "") -> None:
+def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "") -> None:
     """Write all data of a server into a file, which exists only when it is whole. Raises Failed, OSError."""
     file.parent.mkdir(exist_ok=True)
     # Always the same name: a second try needs the room of the first.
     draft = file.with_name(f"{file.name}.new")
     try:
         with draft.open("wb") as out:
-            source = ("mariadb-dump", "--no-defaults", *login, *DUMP)
+            source = ("mariadb-dump", "--no-defaults", *DUMP, *options)
             commands.pipe(source, ("gzip", "-1"), DUMP_TIMEOUT_S, stdout=out, env=_environment(password)).checked()
         files.move(draft, file)
     finally:
         files.discard(draft)
 
 
-def fetch(source: Source, file: Path) -> int:
-    """Dump a source into a file; return the last transaction in it. Raises Failed, OSError."""
-    dump(file, source.login, source.password)
+def fetch(source: Source, file: Path) -> Fetched:
+    """Dump a source into a file. Raises Failed, OSError."""
+    objects = source.stored_objects()
+    dump(file, (*source.login, *dump_options(objects)), source.password)
+    if source.stored_objects() != objects:
+        raise Failed("a view, routine, trigger or event was changed during the dump")
     with gzip.open(file, "rt", errors="replace") as text:
         name, offset = re.findall(r"MASTER_LOG_FILE='([\w.]+)', MASTER_LOG_POS=(\d+)", text.read(8192))[0]
-    return number_in(source.query(f"SELECT BINLOG_GTID_POS('{name}', {offset})"), source.domain)
+    position = source.query(f"SELECT BINLOG_GTID_POS('{name}', {offset})")
+    return Fetched(file, objects, number_in(position, source.domain))
 
 
-def load(file: Path) -> None:
+def load(fetched: Fetched) -> None:
     """Replace this site's databases by those of a dump. Raises Failed, OSError."""
     # A statement that fails is full of users' data, which do not belong into the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
-    commands.pipe(("zcat", file), (*client, *LOCAL_LOGIN, LARGE), DUMP_TIMEOUT_S, env=_environment()).checked()
+    options = (*LOCAL_LOGIN, LARGE_PACKETS)
+    commands.pipe(("zcat", fetched.file), (*client, *options), DUMP_TIMEOUT_S, env=_environment()).checked()
+    create_all(fetched.objects)

@@ -18,7 +18,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
 
 from .archive_progress import FOLDER, record
 from .catalog import Entry, base_of, binlogs_after, lacks_binlog, restorable_until
-from .facts import COPIES, USER, Facts, facts_for_root
+from .facts import COPIES, LARGE_PACKETS, USER, Facts, facts_for_root
 from .state import RecoveryTarget
 from .store import as_server, ask, download, read_catalog
 
@@ -33,6 +33,8 @@ SERVER = (
     # Only root writes there, so no statement can leave a file.
     f"--secure-file-priv={FOLDER}",
     "--performance-schema=OFF",
+    # A row travels whole, and an update has it twice.
+    LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
     # It can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",

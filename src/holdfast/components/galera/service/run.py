@@ -128,6 +128,8 @@ def wait_for_restore(facts: Facts) -> None:
 
 def wait_for_room(facts: Facts) -> None:
     """Wait while the disk is full: the server would join, and hold up the others. Only a person can make room."""
+    # Temporary tables of a server that was killed. The next one would remove them, too.
+    (DATA / "ibtmp1").unlink(missing_ok=True)
     for _ in polls(FOREVER, 2 * POLL_S):
         if not (why := disks.lacks_room(DATA)):
             return

@@ -1,4 +1,4 @@
-"""A session on this host's server, through its socket. The server knows us by our system user."""
+"""Sessions on a server. That of this host is reached through its socket, and knows us by our system user."""
 
 import errno
 import os
@@ -51,14 +51,15 @@ class Session:
 
     def query(self, statement: str, timeout_s: float = 2.5) -> list[str]:
         """Run one statement, and return its first column without NULLs. Raises Failed, or a subclass."""
-        return [row[0].decode(errors="replace") for row in self._run(statement, timeout_s) if row[0] is not None]
+        return [row[0].decode(errors="replace") for row in self.run(statement, timeout_s) if row[0] is not None]
 
     def rows(self, statement: str, timeout_s: float = 2.5) -> list[tuple[str, ...]]:
         """Run one statement, and return its rows; NULL is "". Raises as `query`."""
-        found = self._run(statement, timeout_s)
+        found = self.run(statement, timeout_s)
         return [tuple((each or b"").decode(errors="replace") for each in row) for row in found]
 
-    def _run(self, statement: str, timeout_s: float) -> list[tuple[bytes | None, ...]]:
+    def run(self, statement: str | bytes, timeout_s: float) -> list[tuple[bytes | None, ...]]:
+        """Run one statement, never several, and return its rows as they came. Raises as `query`."""
         try:
             self._connection = self._connection or self._connect(timeout_s)
             # PyMySQL has no public way to give each statement its own timeout.
@@ -78,13 +79,7 @@ class Session:
             user=self._user or pwd.getpwuid(os.geteuid()).pw_name,
             # A socket needs no TLS, and a server whose certificate has expired must be told to read the new one.
             ssl_disabled=True,
-            init_command=_OPENING,
-            autocommit=None,
-            # Every value comes as bytes.
-            conv={},
-            use_unicode=False,
-            read_timeout=timeout_s,
-            write_timeout=timeout_s,
+            **_options(timeout_s),
         )
         link = socket.socket(socket.AF_UNIX)
         link.settimeout(timeout_s)
@@ -101,6 +96,23 @@ class Session:
         connection, self._connection = self._connection, None
         if connection and connection.open:
             connection.close()
+
+
+class RemoteSession(Session):
+    """A session on another host's server, by TLS. ``authority``: the file of the CA that vouches for it."""
+
+    def __init__(self, address: str, port: int, user: str, password: str, authority: str) -> None:
+        super().__init__()
+        self._login = {"host": address, "port": port, "user": user, "password": password, "ssl": {"ca": authority}}
+
+    def _connect(self, timeout_s: float) -> Any:
+        return pymysql.Connection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
+
+
+def _options(timeout_s: float) -> dict[str, Any]:
+    as_bytes = {"conv": {}, "use_unicode": False}
+    timeouts = {"read_timeout": timeout_s, "write_timeout": timeout_s}
+    return {"init_command": _OPENING, "autocommit": None, **as_bytes, **timeouts}
 
 
 def _failure(error: Exception, timeout_s: float) -> Failed:

@@ -142,10 +142,10 @@ def follow(member: Member, view: SiteView, lineage: Lineage) -> None:
 
 def copy(member: Member, host: str, writer: Report) -> None:
     """Replace these data by those of a writer. They stay until the new ones are here, and then as a dump."""
-    (beat, lineage), fetched = member.rows(), COPIES / "other-site.sql.gz"
+    beat, lineage = member.rows()
     if beat.origin not in ("", writer.details["origin"]):
         raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
-    start = replication.fetch(member.source(host), fetched)
+    fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
     if beat.site and not lineage.copying:
         name = time.strftime("diverged-%Y%m%dT%H%M%SZ", time.gmtime()) if beat.site == member.site else "outdated"
@@ -155,8 +155,8 @@ def copy(member: Member, host: str, writer: Report) -> None:
     if sites.view().term.site != member.site:
         member.put(LINEAGE, Lineage(copying=True))
         replication.load(fetched)
-        begin(member, Lineage(), writer, start)
-    fetched.unlink()
+        begin(member, Lineage(), writer, fetched.start)
+    fetched.file.unlink()
 
 
 def is_writable(session: Session) -> bool:
