@@ -5,7 +5,7 @@ import re
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPException
@@ -16,8 +16,9 @@ from holdfast.components.nginx.build import ACCESS_LOG, LOG_FILE_MB, LOGS_MB
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster, describe
 from lab.edges import seconds_until
-from lab.hosting import SHOP, Orders, ask, connection, hosted, order, upload
+from lab.hosting import SHOP, Orders, ask, connection, hosted, order
 from lab.measurements import Measured
+from lab.room import disks_filled, used_percent
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -29,24 +30,6 @@ STRANGER_S = 600
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     with hosted(tmp_path_factory) as made:
         yield made
-
-
-def used_percent(site: LabCluster, host: str) -> float:
-    blocks, free = map(int, site.inside(host, "stat", "--file-system", "--format=%b %a", "/").split())
-    return 100 * (1 - free / blocks)
-
-
-@contextmanager
-def disks_filled(site: LabCluster, percent: float, hosts: Sequence[str] = "abc") -> Iterator[None]:
-    try:
-        for host in hosts:
-            blocks, size = map(int, site.inside(host, "stat", "--file-system", "--format=%b %S", "/").split())
-            length = int(blocks * size * (percent - used_percent(site, host)) / 100)
-            site.inside(host, "fallocate", "--length", str(length), "/var/ballast")
-        yield
-    finally:
-        for host in hosts:
-            site.inside(host, "rm", "-f", "/var/ballast")
 
 
 @contextmanager
@@ -106,6 +89,17 @@ def test_uploads_are_refused_while_the_database_still_has_room(site: LabCluster,
     site.ready()
 
 
+def test_the_edge_refuses_uploads_to_folders_that_are_not_shared(site: LabCluster) -> None:
+    def status() -> int:
+        return ask(site, "/put?folder=scratch&name=upload", LARGE[:200_000]).status
+
+    with disks_filled(site, UPLOADS_REFUSED_PERCENT + 1):
+        seconds_until(lambda: status() == 507)
+        assert order(site)
+        assert "it takes no uploads" in site.holdfast("status", expect=None).stdout
+    seconds_until(lambda: status() == 200)
+
+
 def test_a_backup_gives_up_before_it_fills_a_disk(site: LabCluster, measured: Measured) -> None:
     """Host a sends its files to the repositories on b and c; b also has files of its own."""
     large = "/var/lib/app/scratch/large"
@@ -155,6 +149,10 @@ def uploads(site: LabCluster) -> None:
     ask(site, f"/put?name=flood/{secrets.token_hex(8)}", os.urandom(len(LARGE)))
 
 
+def unshared_uploads(site: LabCluster) -> None:
+    ask(site, f"/put?folder=scratch&name=flood/{secrets.token_hex(8)}", LARGE)
+
+
 def unfinished_uploads(site: LabCluster) -> None:
     with ExitStack() as links:
         for _ in range(50):
@@ -177,7 +175,7 @@ def new_sessions(site: LabCluster) -> None:
 
 
 def test_ten_minutes_of_a_strangers_worst(site: LabCluster, measured: Measured) -> None:
-    upload(site, "large.js", LARGE)
+    seconds_until(lambda: ask(site, "/put?name=large.js", LARGE).status == 200)
     until_s = time.monotonic() + STRANGER_S
 
     def keep_at(attack: Callable[[LabCluster], None]) -> None:
@@ -185,7 +183,7 @@ def test_ten_minutes_of_a_strangers_worst(site: LabCluster, measured: Measured) 
             with suppress(OSError, HTTPException):
                 attack(site)
 
-    attacks = (long_requests, uploads, uploads, unfinished_uploads, unread_downloads, new_sessions)
+    attacks = (long_requests, uploads, unshared_uploads, unfinished_uploads, unread_downloads, new_sessions)
     try:
         with disks_filled(site, 60), fullest(site) as seen, Orders(site) as orders, ThreadPoolExecutor(9) as pool:
             running = [pool.submit(keep_at, each) for each in attacks]
@@ -196,7 +194,8 @@ def test_ten_minutes_of_a_strangers_worst(site: LabCluster, measured: Measured) 
             for each in running:
                 each.result()
     finally:
-        site.inside("a", "sh", "-c", "rm -rf /var/lib/app/uploads/flood", timeout_s=300)
+        for host in site.hosts:
+            site.inside(host, "sh", "-c", "rm -rf /var/lib/app/*/flood", timeout_s=300)
     measured("the fullest disk (%)", max(seen))
     measured("longest time without an order (s)", orders.longest_gap_s)
     measured("orders that failed", f"{orders.failed} of {orders.failed + len(orders.taken)}")

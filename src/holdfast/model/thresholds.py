@@ -2,7 +2,7 @@
 
 # Of its space: `holdfast status` warns from here on, and the alert DiskNearlyFull fires.
 DISK_NEARLY_FULL_PERCENT = 90
-# From here on the shared folder refuses uploads. Its copies fill all disks at once, and the databases need the rest.
+# From here on the shared folder and the edge refuse uploads: they fill all disks at once, which databases need.
 UPLOADS_REFUSED_PERCENT = 80
 # From here on a repository refuses backups, and old access logs are deleted.
 BACKUPS_REFUSED_PERCENT = 85

@@ -41,7 +41,7 @@ class Code(Enum):
 
     BRICK_UNREACHABLE = "a brick of the shared folder is unreachable; one more failure loses the quorum"
     BRICK_NOT_DURABLE = "a brick may lose acknowledged writes in a power cut"
-    UPLOADS_REFUSED = "a brick takes no new files, so that its disk keeps room for the databases"
+    UPLOADS_REFUSED = "a brick or an edge takes no uploads, so that its disk keeps room for the databases"
     HEAL_PAUSED = "the shared folder does not heal until a change of hosts is finished"
     SCRUB_RUNNING = "the bricks are being compared after an unclean stop"
     SCRUB_OVERDUE = "the weekly scrub of the bricks has not run"

@@ -22,7 +22,7 @@ from holdfast.model.parts import (
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
@@ -32,6 +32,9 @@ FOLDER = "/etc/nginx/holdfast"
 VISITORS = f"{FOLDER}/visitors.nft"
 # A mark: a reload is about to come.
 CLOSING = "/run/holdfast-edge/closing"
+# The first exists while this host's disk has no room for uploads. The second grows by a byte with each upload.
+NO_ROOM, UPLOADED = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
+ROOM, ROOM_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
 # A name of our own on the public port: it proves that port, and takes no path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
 HTTPS_PORT, HTTP_PORT = 443, 80
@@ -89,6 +92,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Package("nftables"),
         # For a reload, which looks for old workers.
         Package("procps"),
+        *_upload_limit(),
         *_log_rotation(),
         *_certificate(context),
         *_relay_identity(context),
@@ -101,6 +105,18 @@ def build(context: Context) -> tuple[Part, ...]:
     )
 
 
+def _upload_limit() -> tuple[Part, ...]:
+    """Return what looks at the disk after each upload: a timer alone would let gigabytes through."""
+    script = render(
+        __package__, "room.sh.j2", no_room=NO_ROOM, uploaded=UPLOADED, uploads_until=UPLOADS_REFUSED_PERCENT
+    )
+    return (
+        File(ROOM, script, mode=0o755),
+        File(f"/etc/systemd/system/{ROOM_UNIT}.service", render(__package__, "room.service.j2", program=ROOM)),
+        *running_unit(f"{ROOM_UNIT}.path", render(__package__, "room.path.j2", uploaded=UPLOADED)),
+    )
+
+
 def _log_rotation() -> tuple[Part, ...]:
     """Return what limits the access log: visitors make it grow, on the disk of the database."""
     words = {
@@ -108,6 +124,7 @@ def _log_rotation() -> tuple[Part, ...]:
         "log": ACCESS_LOG.path,
         "settings": LOG_SETTINGS,
         "tight": BACKUPS_REFUSED_PERCENT,
+        "room": ROOM,
     }
     return (
         Package("logrotate"),
@@ -124,6 +141,8 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "anything": anything(context),
         "nowhere_port": NOWHERE_PORT,
         "closing": CLOSING,
+        "no_room": NO_ROOM,
+        "uploaded": UPLOADED,
         "hosts": sorted({each.host.name for each in context.bound(HttpTerms)}),
         "stream_s": STREAM_S,
         **_balancers(context),

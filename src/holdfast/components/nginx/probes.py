@@ -9,7 +9,7 @@ from holdfast.model.component import Context
 from holdfast.model.probes import REQUEST_S, Probe
 
 # Each start of openssl takes as long as this whole question, so curl reads the certificate that it is shown anyway.
-_SHOWN = "Date:%header{date}\n%{certs}"
+_SHOWN = "Uploads:%header{x-uploads}\nDate:%header{date}\n%{certs}"
 
 
 def probes(context: Context) -> tuple[Probe, ...]:

@@ -4,7 +4,7 @@ import re
 from datetime import datetime
 
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS
+from holdfast.model.thresholds import CERTIFICATE_WARN_DAYS, UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code
 
 _ACTIVE = re.compile(r"Active connections: (\d+)")
@@ -41,4 +41,9 @@ def read_front(output: Output, certificate: str, users_own: bool) -> Reading:
     if users_own:
         facts["days until the certificate that browsers see ends"] = str(days)
     expiring = days < (WARN_USER_DAYS if users_own else CERTIFICATE_WARN_DAYS)
-    return Reading(State.OK, facts=facts, warnings={Code.CERTIFICATE_EXPIRING: soon} if expiring else {})
+    warnings = {Code.CERTIFICATE_EXPIRING: soon} if expiring else {}
+    if "Uploads:refused" in output.stdout:
+        warnings[Code.UPLOADS_REFUSED] = (
+            f"it takes no uploads while its disk is over {UPLOADS_REFUSED_PERCENT} % full"
+        )
+    return Reading(State.OK, facts=facts, warnings=warnings)
