@@ -13,10 +13,12 @@ from typing import Any
 import pytest
 
 from holdfast.host.restore_tests import NO_BACKUP_YET
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from lab.cluster import LabCluster, spec_of
 from lab.edges import seconds_until
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from lab.measurements import Measured
+from lab.room import disks_filled
 from lab.workloads import Workload, orders, ticks
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -295,6 +297,25 @@ def test_a_backup_passes_its_restore_test(database: Database) -> None:
 @pytest.mark.parametrize("fault", ["away", "password", "damage"])
 def test_a_drill_of_the_repository_is_kept(database: Database, fault: str) -> None:
     database.cluster.holdfast("drill", "run", f"pgbackrest-{fault}", "-y", timeout_s=300)
+
+
+@only("postgres", reason="the binlog goes into restic, whose limit `test_room.py` tries")
+def test_archives_take_no_wal_while_their_disks_are_nearly_full(database: Database) -> None:
+    cluster, count = database.cluster, ("sh", "-c", "find /var/lib/pgbackrest/archive -type f | wc -l")
+
+    def archives() -> bool:
+        before = cluster.inside("b", *count)
+        database.mark()
+        database.sql("SELECT pg_switch_wal()")
+        time.sleep(5)
+        return cluster.inside("b", *count) != before
+
+    with disks_filled(cluster, DISK_NEARLY_FULL_PERCENT + 1, "b"):
+        seconds_until(lambda: not archives(), 120)
+        assert not archives()
+    seconds_until(archives, 120)
+    seconds_until(lambda: not repositories(cluster)["b"]["gaps"])
+    cluster.holdfast("backup", "check")
 
 
 def test_backups_can_be_switched_off(database: Database) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model import backup_status as status
+from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.warnings import Code, Warned
 
@@ -65,5 +66,6 @@ def _backups(note: Mapping[str, Any], state: str, now: int) -> Iterator[Warned]:
         elif each.get("damaged"):
             what = f"backup {each['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{what}, and a new full one was made; remove it by expire --set"
-        elif not busy:
-            yield from status.overdue(subject, each["newest"], now)
+        else:
+            # One that runs gets a day more: it may also hang.
+            yield from status.overdue(subject, each["newest"], now - DAY_S * busy)

@@ -11,7 +11,7 @@ from tempfile import NamedTemporaryFile
 from holdfast.host import disks, locks, records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_backup_due, is_due, retry_at
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT
 
 from .cluster_state import upload_state
 from .engine import (
@@ -30,14 +30,14 @@ from .engine import (
     settings,
     stanzas,
 )
-from .wal import gaps, segments
+from .wal import gaps, limit_archive, segments
 
 # One backup at a time; and the `Upkeep` that the probe reads.
 LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
 # WAL that is still missing after this time is lost: a repository that is back gets what it missed within a minute.
 WAL_LOST_AFTER_S = 600.0
-# A backup that has been refused for so long may fill the disk further.
-NEEDED_AFTER_S, NEEDED_UP_TO_PERCENT = 2 * DAY_S, 95
+# A backup that has been refused for so long may fill the disk as far as WAL may.
+NEEDED_AFTER_S = 2 * DAY_S
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 # A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
 # arrives just now locks the repository for a moment. A new leader's control file names the old timeline until its
@@ -86,6 +86,7 @@ def back_up_now() -> None:
 def upkeep(schedule: str, term: str = "") -> None:
     """Make the backups that are due, unless one is under way. ``term``: a file that changes at a switch of sites."""
     switched = Path(term).stat().st_mtime if Path(term).is_file() else 0.0
+    limit_archives()
     with suppress(locks.Busy), locks.locked(LOCK, 0):
         upload_state()
         before = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
@@ -99,6 +100,20 @@ def upkeep(schedule: str, term: str = "") -> None:
 def served() -> dict[str, tuple[str, int]]:
     """Return every stanza with every repository that this host makes backups for, by its key in `Upkeep`."""
     return {f"{stanza} {number}": (stanza, number) for stanza in stanzas(OWN) for number in repositories(OWN)}
+
+
+def local_folders() -> dict[int, Path]:
+    """Return the repositories on this host's own disk, by their number."""
+    options = settings(OWN)["global"]
+    return {
+        each: Path(options[f"repo{each}-path"]) for each in repositories(OWN) if f"repo{each}-type" not in options
+    }
+
+
+def limit_archives() -> None:
+    """Have those refuse WAL while the disk is nearly full: all of them get the same, and would stop the cluster."""
+    for folder in local_folders().values():
+        limit_archive(folder, is_open=disks.used_percent(folder) < DISK_NEARLY_FULL_PERCENT)
 
 
 def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, switched: float = 0.0) -> Progress:
@@ -142,7 +157,7 @@ def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
 def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
     """Once a week, read every file of a repository on this host's own disk. Reading another one may cost money."""
     now = time.time()
-    if f"repo{number}-type" in settings(OWN)["global"] or not is_due(now, known.verified, WEEK_S):
+    if number not in local_folders() or not is_due(now, known.verified, WEEK_S):
         return known
     try:
         # It ends with 0 whatever it finds.
@@ -168,18 +183,25 @@ def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress
 
 def within_room(path: Path, stanza: str, number: int, *words: str) -> None:
     """Run a backup; one that would fill this host's disk is cut off and removed. Raises Failed."""
-    options = settings(OWN)["global"]
-    folder = None if f"repo{number}-type" in options else Path(options[f"repo{number}-path"])
+    folder = local_folders().get(number)
     argv, limit = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), BACKUPS_REFUSED_PERCENT
     if folder and disks.refuses_backups(folder):
-        pgbackrest(path, stanza, f"--repo={number}", "expire", timeout_s=DATA_TIMEOUT_S)
+        limit_archive(folder, is_open=True)
+        try:
+            pgbackrest(path, stanza, f"--repo={number}", "expire", timeout_s=DATA_TIMEOUT_S)
+        finally:
+            limit_archives()
         # WAL goes on arriving, and expires only behind a newer backup.
         if time.time() - newest_end(current_backups(info(OWN, stanza, number))) > NEEDED_AFTER_S:
-            limit = NEEDED_UP_TO_PERCENT
+            limit = DISK_NEARLY_FULL_PERCENT
+
+    def refusal() -> str:
+        # The timer does not run while a backup does.
+        limit_archives()
+        return disks.refuses_backups(folder, limit) if folder else ""
+
     try:
-        checked(
-            disks.run_backup(argv, DATA_TIMEOUT_S, lambda: disks.refuses_backups(folder, limit) if folder else "")
-        )
+        checked(disks.run_backup(argv, DATA_TIMEOUT_S, refusal))
     except disks.NoRoom:
         # A backup gets its manifest last. No other one runs: we hold the lock.
         for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():

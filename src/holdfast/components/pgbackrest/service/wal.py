@@ -2,7 +2,9 @@
 
 import json
 import re
+import stat
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
@@ -16,6 +18,17 @@ SEGMENT = re.compile("[0-9A-F]{24}")
 # `pgbackrest-push` leaves a file STANZA.NUMBER here for each repository that has missed WAL.
 MISSED = SPOOL / "missed"
 REFILL_INTERVAL_S = 10
+
+
+def limit_archive(repository: Path, *, is_open: bool) -> None:
+    """Let the archives in a local repository take WAL, or make them read-only: pgBackRest has no switch for that."""
+    mode = 0o750 if is_open else 0o550
+    # Backups expire meanwhile. The outer folder comes last: it tells whether all is done.
+    with suppress(FileNotFoundError):
+        for archive in repository.glob("archive/*/[0-9]*-*"):
+            if stat.S_IMODE(archive.stat().st_mode) != mode:
+                for folder in (*filter(Path.is_dir, archive.iterdir()), archive):
+                    folder.chmod(mode)
 
 
 def refill() -> None:
