@@ -15,11 +15,12 @@ from typing import cast
 import pytest
 
 from holdfast.components.watcher.readings import read_watch
-from holdfast.components.watcher.service import hangs, killing
+from holdfast.components.watcher.service import hangs
 from holdfast.components.watcher.service.crashes import COLLECTED_S, until_collected
 from holdfast.components.watcher.service.local import Local
 from holdfast.components.watcher.service.protocol import role_of
 from holdfast.components.watcher.service.values import DatabaseRole, Lead, Self, Snapshot, Sync
+from holdfast.host import killing
 from holdfast.model.probes import Output, State
 from watchkit import settings_of
 

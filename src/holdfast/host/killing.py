@@ -23,7 +23,7 @@ def held(pid: int) -> str:
     return f"a debugger (process {tracer}) holds it" if tracer not in ("", "0") else ""
 
 
-def end(pid: int, file: Path) -> str:
+def end(pid: int, file: Path, wait_s: float = END_S) -> str:
     """Kill the process that works in the folder of its pid file, and its children. Returns what came of it."""
     try:
         chief = os.pidfd_open(pid)
@@ -37,7 +37,7 @@ def end(pid: int, file: Path) -> str:
         held_by |= _children(pid)
         for each in held_by.values():
             _send(each, signal.SIGKILL)
-        left = _wait(held_by)
+        left = _wait(held_by, wait_s)
     finally:
         for each in held_by.values():
             os.close(each)
@@ -93,9 +93,9 @@ def _send(pidfd: int, what: signal.Signals) -> None:
         signal.pidfd_send_signal(pidfd, what)
 
 
-def _wait(processes: dict[int, int]) -> list[int]:
+def _wait(processes: dict[int, int], wait_s: float) -> list[int]:
     """Wait for the end of processes; return those that are still there when time is up."""
-    until, left = time.monotonic() + END_S, dict(processes)
+    until, left = time.monotonic() + wait_s, dict(processes)
     while left and (rest_s := until - time.monotonic()) > 0:
         poll = select.poll()
         for pidfd in left.values():

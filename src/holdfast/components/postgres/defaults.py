@@ -66,6 +66,8 @@ _PARAMETERS: Mapping[str, str] = {
     "max_standby_archive_delay": "3s",
     # A forgotten transaction keeps its locks, and dead rows in all tables. pg_dump switches this off for itself.
     "idle_in_transaction_session_timeout": "10min",
+    # One query must not fill the disk.
+    "temp_file_limit": "5GB",
     # Short crash recovery.
     "checkpoint_timeout": "5min",
     "checkpoint_completion_target": "0.9",

@@ -13,16 +13,15 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host import commands
+from holdfast.host import commands, killing
 from holdfast.host.dcs import DcsError
 from holdfast.host.disks import DiskMonitor, lacks_room
-from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from .dcs import LEADER, Dcs
 from .facts import Facts, read_facts
 from .patroni_api import Api, Json, leader_of
-from .postmaster import PID_LINE, pid_file_number, pidfd
+from .postmaster import PID_LINE, pid_file_number
 
 POLL_S, RETRY_S = 0.5, 1.0
 # A clean shutdown spares it a rewind. One that takes longer waits for the disk.
@@ -76,19 +75,11 @@ def step_down(facts: Facts, dcs: Dcs) -> None:
         with suppress(ProcessLookupError):
             os.kill(int(patroni), signal.SIGTERM)
     if not holds_within(lambda: not (data / "postmaster.pid").exists(), SHUTDOWN_S, 0.1):
-        kill_server(data)
+        with suppress(FileNotFoundError, ValueError, IndexError):
+            # Killed, they acknowledge nothing more, though they may wait for the disk before they are gone.
+            killing.end(pid_file_number(data, PID_LINE), data / "postmaster.pid", wait_s=0)
     # Patroni may wait for the disk, or lose its dcs member to it, and its lease would last 20 s.
     dcs.remove_if(LEADER, facts.name)
-
-
-def kill_server(data: Path) -> None:
-    """Kill the postmaster and its children, if it runs: they acknowledge nothing more. Raises OSError."""
-    with suppress(FileNotFoundError, ProcessLookupError, ValueError, IndexError, Failed):
-        pid = pid_file_number(data, PID_LINE)
-        os.close(pidfd(pid, data))
-        # Stopped first, so that it starts no child while they are counted.
-        os.kill(pid, signal.SIGSTOP)
-        commands.kill_family(pid)
 
 
 def react(facts: Facts, fault: str) -> str:

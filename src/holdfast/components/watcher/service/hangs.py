@@ -15,9 +15,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from holdfast.host import commands, records
+from holdfast.host import commands, killing, records
 
-from . import killing
 from .local import Local
 from .settings import COMMAND_TIMEOUT_S, STATE
 from .values import DatabaseRole

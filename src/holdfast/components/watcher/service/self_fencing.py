@@ -8,11 +8,11 @@ on, they go on. Only the database's port is closed; its manager is on the same h
 import time
 from pathlib import Path
 
+from holdfast.host.killing import end
 from holdfast.host.peers import TROUBLE
 
 from .fencing import load_rules, removal, titled
 from .heartbeats import NAMED_S, Heartbeats
-from .killing import end
 from .local import Local, Say
 from .settings import Settings, table
 
