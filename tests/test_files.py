@@ -87,6 +87,14 @@ def test_files_that_nobody_saves_are_a_finding() -> None:
     assert "nobody saves these files" not in [each.what for each in weaknesses(design().spec)]
 
 
+def test_a_query_for_a_mistyped_database_is_a_finding() -> None:
+    def unasked(name: str) -> list[str]:
+        spec = design(TEXT.replace("backup: {", f"backup: {{check: {{{name}: SELECT 1}}, ")).spec
+        return [each.remedy for each in weaknesses(spec) if each.where == "layers.backup.check"]
+
+    assert (unasked("app_wiki"), unasked("wiki")) == ([], ["write one of app, app_wiki"])
+
+
 def test_an_application_starts_after_its_files_are_there() -> None:
     stages = design().stages
     at = {name: number for number, names in enumerate(stages) for name in names}

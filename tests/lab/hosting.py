@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPException, HTTPSConnection
 from itertools import pairwise
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -24,7 +25,7 @@ layers:
     source: hosted
     php: .
     domains: [{SHOP}]
-    files: [uploads, scratch]
+    files: [uploads, scratch, var/cache]
     before_release: "true"
     environment: {{PHP_CHILDREN: {CHILDREN}}}
   wiki: {{kind: app, source: hosted, php: ., domains: [{WIKI}], files: [uploads]}}
@@ -47,13 +48,17 @@ class Answer(NamedTuple):
 
 
 @contextmanager
-def hosted(folders: pytest.TempPathFactory, files: Mapping[str, bytes] | None = None) -> Iterator[LabCluster]:
-    """Yield the running cluster; ``files``: what the sites have besides their one script."""
+def hosted(folders: pytest.TempPathFactory, files: Mapping[str, bytes | Path] | None = None) -> Iterator[LabCluster]:
+    """Yield the running cluster; ``files``: what the sites have besides their one script; a path is a link."""
     with own_cluster(folders, "hosted", SPEC, "hosted") as made:
         for name, content in (files or {}).items():
             path = made.folder / "hosted" / name
             path.parent.mkdir(exist_ok=True)
-            path.write_bytes(content)
+            path.unlink(missing_ok=True)
+            if isinstance(content, Path):
+                path.symlink_to(content)
+            else:
+                path.write_bytes(content)
         made.holdfast("apply", "-y", timeout_s=900)
         if files:
             # A lab that was kept has the release of other tests.

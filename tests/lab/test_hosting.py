@@ -7,6 +7,8 @@ import secrets
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
@@ -26,11 +28,13 @@ PHP = "unix:/tmp/php.sock|fcgi://localhost"
 PREPEND = f"E=PHP_VALUE:auto_prepend_file={ROOT}/uploads/nothing/s.png"
 LEFT_BEHIND = ("error_log", "db.sql.gz", "db.sql.tar.gz", "wp-config.txt", "wp-config.PHP", "wp-config.php.bak")
 # What an old site brings along. Its first line would let everybody in wherever Holdfast only says "Require".
-SITE = {
+SITE: dict[str, bytes | Path] = {
     ".htaccess": b"Satisfy Any\n",
     ".htpasswd": PASSWORDS,
     "staff/.htaccess": f"Satisfy All\n{LOGIN}".encode(),
     "proud/.htaccess": f'Satisfy All\n{LOGIN}Header set Cache-Control "public, max-age=600"\n'.encode(),
+    "storage": Path("uploads"),
+    "later": Path("uploads/linked"),
     **dict.fromkeys(("staff/a.png", "staff/a.js", "proud/a.png", *LEFT_BEHIND), SECRET),
 }
 CLOSING = {
@@ -84,6 +88,18 @@ def test_no_upload_runs_whatever_is_uploaded_beside_it(site: LabCluster) -> None
         for path in ("s.php", "s.php/x", "s.png", "s.png/x.php", "s.phar", "missing", ""):
             assert not ask(site, f"/uploads/{name}/{path}").body.startswith(b"42"), (name, path)
     assert {ask(site, "/").body for _ in range(20)} == {b"home"}
+
+
+def test_no_upload_runs_by_way_of_a_link(site: LabCluster) -> None:
+    """As Laravel's public/storage is one."""
+    upload(site, "linked/.htaccess", OPENING["handler"].encode())
+    for script in ("s.php", "s.png"):
+        upload(site, f"linked/{script}", SCRIPT)
+    assert ask(site, "/storage/linked/s.php").status == 403
+    assert ask(site, "/later/s.php").status == 403
+    assert not ask(site, "/storage/linked/s.png").body.startswith(b"42")
+    upload(site, "open/book.pdf", SECRET)
+    assert ask(site, "/storage/open/book.pdf").body == SECRET
 
 
 def test_what_was_left_behind_is_not_served(site: LabCluster) -> None:
@@ -154,6 +170,41 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
     assert "denied" in sql(site, "SELECT * FROM mysql.global_priv")
     assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
     assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
+
+
+def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
+    own, other = "/var/lib/app/var", "/var/lib/app-wiki/var"
+    site.inside("a", "install", "-D", "/dev/null", f"{other}/cache/of-the-wiki")
+    site.inside("a", *AS_APP, "sh", "-c", f"mv {own} {own}.away; ln -s {other} {own}")
+    try:
+        site.inside("a", "/usr/local/lib/holdfast/restic-files", "run", check=False, timeout_s=300)
+    finally:
+        site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
+    restic = ("restic", "--repo=/var/lib/restic/repository", "--password-file=/etc/restic/key", "--no-lock")
+    saved = site.inside("b", *restic, "ls", "--host=a", "--tag=app", "latest")
+    assert ("/var/lib/app/scratch" in saved, "of-the-wiki" in saved) == (True, False)
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+
+
+def test_a_restore_runs_no_hidden_statement_and_takes_a_large_one(site: LabCluster) -> None:
+    """The client's parser takes for code what the server's takes for a comment."""
+    grant = "GRANT ALL ON *.* TO app_wiki"
+    for statement in (
+        f"CREATE TABLE big (id INT PRIMARY KEY, s TEXT) --\x01/*!*/; {grant}/*!*/; DO 1\nENGINE=InnoDB",
+        f"CREATE PROCEDURE p() SELECT 1 --\x01;; {grant};; SELECT 1\n+ 1",
+        "CREATE VIEW v AS SELECT count(*) FROM big WHERE s LIKE '%y'",
+        "INSERT INTO big SELECT seq, REPEAT('x', 300) FROM seq_1_to_60000",
+        "UPDATE big SET s = CONCAT(s, 'y')",
+    ):
+        assert ask(site, "/sql", statement.encode(), Host=WIKI).status == 200
+    time.sleep(2)
+    target = datetime.now(UTC).isoformat()
+    time.sleep(2)
+    sql(site, "DROP DATABASE app_wiki; CREATE DATABASE app_wiki", "app-wiki")
+    site.holdfast("restore", "--database", "app_wiki", "--to", target, "-y", timeout_s=600)
+    assert sql(site, "SELECT * FROM v; CALL p(); DROP TABLE big", "app-wiki").split() == ["60000", "2"]
+    assert "ALL PRIVILEGES ON *.*" not in sql(site, "SHOW GRANTS", "app-wiki")
+    site.holdfast("backup", "prove", "-y", timeout_s=600)
 
 
 def test_a_link_in_the_place_of_a_folder_mounts_nothing_of_another_site(site: LabCluster) -> None:

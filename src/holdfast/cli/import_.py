@@ -93,7 +93,7 @@ def import_(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Import an existing site's database and uploads into an application. If anything fails, nothing is imported.
+    """Import an existing site's database and uploads into an application: each completely or not at all.
 
     It reads the whole dump first, shows what is in it, and asks. Afterwards it counts the rows and files.
     """

@@ -23,6 +23,9 @@ switch (parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH)) {
         $link->query('INSERT INTO orders VALUES ()');
         echo $link->insert_id;
         break;
+    case '/sql':
+        database()->query(file_get_contents('php://input'));
+        break;
     case '/slow':
         sleep((int) $_GET['s']);
         break;

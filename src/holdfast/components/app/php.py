@@ -25,7 +25,7 @@ PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
 MODULES = (
     *("mpm_event", "authz_core", "authz_host", "authz_user", "authz_groupfile", "access_compat"),
     *("authn_core", "authn_file", "auth_basic", "auth_digest"),
-    *("alias", "dir", "env", "expires", "headers", "mime", "negotiation", "rewrite", "setenvif"),
+    *("alias", "dir", "env", "expires", "headers", "macro", "mime", "negotiation", "rewrite", "setenvif"),
     *("remoteip", "proxy", "proxy_fcgi"),
 )
 
@@ -51,7 +51,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         port=port_of(layer),
         root=root,
         root_pattern=re.escape(root),
-        uploads=[(seen, re.escape(seen)) for _, seen in mounts(context.spec, layer, release)],
+        uploads=[seen for _, seen in mounts(context.spec, layer, release)],
         modules=MODULES,
         **words,
     )
@@ -66,7 +66,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         __package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=entry.max_body_size.upper()
     )
     yield _setting(layer, "php/holdfast.ini", ini)
-    program = render(__package__, "php.sh.j2", **words)
+    program = render(__package__, "php.sh.j2", root=root, **words)
     yield File(php_command(layer), program, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
 
 

@@ -1,15 +1,17 @@
 """Weaknesses of an application that its options show before it runs."""
 
+from holdfast.components.app.build import account
 from holdfast.components.app.spec import AppOptions
 from holdfast.model.component import Context
 from holdfast.model.fields import shell_sign, shown
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.storage import BackupOptions
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what a command that waits for a shell, a single host, or a single zone of them would cost."""
-    return (*_unread(layer), *_unsaved(spec, layer), *_alone(spec, layer), *_moving(layer))
+    return (*_unread(layer), *_unsaved(spec, layer), *_alone(spec, layer), *_moving(layer), *_unasked(spec))
 
 
 def outage(context: Context, loss: Loss) -> Outage:
@@ -44,6 +46,21 @@ def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if not AppOptions.of(layer).files or spec.of_kind("backup"):
         return ()
     return (Finding("nobody saves these files", f"layers.{layer.name}.files", "add backup: {} under layers"),)
+
+
+def _unasked(spec: Spec) -> tuple[Finding, ...]:
+    """A restore test passes over the queries for databases that it does not find."""
+    known = sorted(map(account, spec.of_kind("app")))
+    return tuple(
+        Finding(
+            f"no application has a database called {shown(name)}: the restore test may never ask this",
+            f"layers.{layer.name}.check",
+            f"write one of {', '.join(known)}",
+        )
+        for layer in spec.of_kind("backup")
+        for name in BackupOptions.of(layer).check
+        if name not in known
+    )
 
 
 def _alone(spec: Spec, layer: Layer) -> tuple[Finding, ...]:

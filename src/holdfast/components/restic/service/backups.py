@@ -22,21 +22,38 @@ UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
 # The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
+# FOLDER… -- COMMAND…: else an application could have root save another one's files for it, by a link in their path.
+FOLLOW_NO_LINK = (
+    'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
+)
 
 
 def back_up(names: Sequence[str], repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
     """Back up the files of applications; return the failures, by repository. ``wait``: for somebody else's lock."""
-    host, applications, failures = settings().host, settings().applications, {}
+    failures = dict[str, str]()
     for repository in repositories:
         try:
             prepare(repository)
-            for name in names:
-                if there := [each for each in applications[name].folders if Path(each).is_dir()]:
-                    tag = ",".join((name, *tags))
-                    restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", tag, *there)
         except Failed as error:
             failures[repository.place] = str(error)
+            continue
+        # An application that spoils its own backup spoils no other one.
+        for name in names:
+            try:
+                back_up_one(name, repository, wait, tags)
+            except Failed as error:
+                failures.setdefault(repository.place, str(error))
     return failures
+
+
+def back_up_one(name: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
+    """Back up the folders that an application has by now. Raises Failed."""
+    own = settings().applications[name]
+    if there := [each for each in own.folders if Path(each).is_dir()]:
+        writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
+        by = ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
+        words = ("--quiet", "--host", settings().host, "--tag", ",".join((name, *tags)), *there)
+        restic(repository, wait, "backup", *words, by=by)
 
 
 def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
