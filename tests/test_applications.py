@@ -254,8 +254,9 @@ def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> 
     # Jobs, migrations and `holdfast run` see them, too.
     assert ':"$directory/public/uploads"' in files["/usr/local/lib/holdfast/app-run"].content
     server = files["/etc/app/apache.conf"].content
-    assert f'<Directory "{seen}">\n    AllowOverride AuthConfig Limit ' in server
-    assert f"m#^{seen}/.*\\.php#i" in server
+    assert '<Directory "$folder">\n    AllowOverride AuthConfig Limit ' in server
+    assert f'Use Uploads "{seen}"' in server
+    assert "-strcmatch '$folder/*.php*'" in server
 
 
 @pytest.mark.parametrize(

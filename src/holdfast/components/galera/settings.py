@@ -18,8 +18,6 @@ DEFAULTS: Mapping[str, str] = {
     "innodb_force_primary_key": "ON",
     # Temporary tables are not replicated, and need no key.
     "default_tmp_storage_engine": "Aria",
-    # A site that asks for InnoDB all the same has its temporary tables on the database's disk.
-    "innodb_temp_data_file_path": "ibtmp1:12M:autoextend:max:2G",
     # Clients that leave without a word are no news.
     "log_warnings": "1",
     # What others wrote is written here by so many at a time.
