@@ -35,6 +35,7 @@ SITE: dict[str, bytes | Path] = {
     "proud/.htaccess": f'Satisfy All\n{LOGIN}Header set Cache-Control "public, max-age=600"\n'.encode(),
     "storage": Path("uploads"),
     "later": Path("uploads/linked"),
+    "en": Path(),
     **dict.fromkeys(("staff/a.png", "staff/a.js", "proud/a.png", *LEFT_BEHIND), SECRET),
 }
 CLOSING = {
@@ -97,6 +98,7 @@ def test_no_upload_runs_by_way_of_a_link(site: LabCluster) -> None:
         upload(site, f"linked/{script}", SCRIPT)
     assert ask(site, "/storage/linked/s.php").status == 403
     assert ask(site, "/later/s.php").status == 403
+    assert ask(site, "/en/en/uploads/linked/s.php").status == 403
     assert not ask(site, "/storage/linked/s.png").body.startswith(b"42")
     upload(site, "open/book.pdf", SECRET)
     assert ask(site, "/storage/open/book.pdf").body == SECRET
@@ -193,6 +195,9 @@ def test_a_restore_runs_no_hidden_statement_and_takes_a_large_one(site: LabClust
         f"CREATE TABLE big (id INT PRIMARY KEY, s TEXT) --\x01/*!*/; {grant}/*!*/; DO 1\nENGINE=InnoDB",
         f"CREATE PROCEDURE p() SELECT 1 --\x01;; {grant};; SELECT 1\n+ 1",
         "CREATE VIEW v AS SELECT count(*) FROM big WHERE s LIKE '%y'",
+        "CREATE TABLE gone (id INT PRIMARY KEY)",
+        "CREATE VIEW stale AS SELECT * FROM gone",
+        "DROP TABLE gone",
         "INSERT INTO big SELECT seq, REPEAT('x', 300) FROM seq_1_to_60000",
         "UPDATE big SET s = CONCAT(s, 'y')",
     ):

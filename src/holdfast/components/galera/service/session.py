@@ -20,7 +20,7 @@ _OPENING = (
 _LOST = (0, *range(2000, 2100), 1053, 1152, 1927)
 # No such table, no such database.
 MISSING = (1146, 1049)
-NO_SUCH_SESSION = 1094
+NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
     LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID
     WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
@@ -98,6 +98,15 @@ class Session:
             connection.close()
 
 
+class _TlsConnection(pymysql.Connection):  # type: ignore[misc]
+    """PyMySQL would log in without TLS if whoever answers offers none."""
+
+    def _request_authentication(self) -> None:
+        if not self.server_capabilities & pymysql.constants.CLIENT.SSL:
+            raise pymysql.OperationalError(_TLS_ERROR, "the server offers no TLS")
+        super()._request_authentication()
+
+
 class RemoteSession(Session):
     """A session on another host's server, by TLS. ``authority``: the file of the CA that vouches for it."""
 
@@ -106,7 +115,7 @@ class RemoteSession(Session):
         self._login = {"host": address, "port": port, "user": user, "password": password, "ssl": {"ca": authority}}
 
     def _connect(self, timeout_s: float) -> Any:
-        return pymysql.Connection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
+        return _TlsConnection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
 
 
 def _options(timeout_s: float) -> dict[str, Any]:

@@ -11,9 +11,11 @@ from dataclasses import dataclass
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .session import Session, SqlError, identifier, quoted
+from .session import MISSING, Session, SqlError, identifier, quoted
 
 VIEW, TRIGGER, EVENT = "VIEW", "TRIGGER", "EVENT"
+# No such table or database, column, function, or view that works.
+_GONE = (*MISSING, 1054, 1305, 1356)
 _LISTS = (
     "SELECT ROUTINE_TYPE, ROUTINE_NAME FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = {} ORDER BY 1, 2",
     "SELECT 'VIEW', TABLE_NAME FROM information_schema.VIEWS WHERE TABLE_SCHEMA = {} ORDER BY 2",
@@ -58,23 +60,26 @@ def dump_options(objects: Sequence[StoredObject]) -> tuple[str, ...]:
 
 
 def create_all(objects: Sequence[StoredObject]) -> None:
-    """Create them on this host's server, which has their tables. Raises Failed."""
-    while objects:
-        # A view may need another one, or a function, that comes later.
-        failed = {each: why for each in objects if (why := _create(each))}
-        if len(failed) == len(objects):
-            first = objects[0]
-            raise Failed(f"{first.kind.lower()} {first.database}.{first.name} cannot be created: {failed[first]}")
-        objects = list(failed)
+    """Create them on this host's server, which has their tables. Views of what is gone are named. Raises Failed."""
+    failed = {each: error for each in objects if (error := _create(each))}
+    if 0 < len(failed) < len(objects):
+        # A view may need another one, or a function, that came later.
+        create_all(list(failed))
+        return
+    for each, error in failed.items():
+        words = f"{each.kind.lower()} {each.database}.{each.name} cannot be created: {error}"
+        if each.kind != VIEW or error.code not in _GONE:
+            raise Failed(words)
+        print(words, flush=True)
 
 
-def _create(each: StoredObject) -> str:
-    """Return why the server refuses a definition, or "". Each gets a new session, as it changes what text means."""
+def _create(each: StoredObject) -> SqlError | None:
+    """Return the error if the server refuses a definition. Each gets a new session, as it changes what text means."""
     opening = (f"USE {identifier(each.database)}", f"DROP {each.kind} IF EXISTS {identifier(each.name)}")
     with closing(Session()) as session:
         try:
             for statement in (*opening, each.context, each.definition):
                 session.run(statement, DATA_TIMEOUT_S)
         except SqlError as error:
-            return str(error)
-    return ""
+            return error
+    return None
