@@ -133,7 +133,8 @@ def test_one_disk_full_to_the_last_byte_stops_no_orders(site: LabCluster, measur
             site.inside(host, "sh", "-c", "fallocate -l 1T /var/ballast; cat /dev/zero >> /var/ballast", check=False)
             time.sleep(25)
             said = describe(site.status())
-            assert re.search(f"galera@{host}: down the disk of .* is full.*waits for room", said), said
+            # The killed server frees some room, so the host's own check may find nothing.
+            assert re.search(f"galera@{host}: down .*waits for room, as its disk is full", said), said
         finally:
             site.inside(host, "rm", "/var/ballast")
         measured("healthy by itself after there was room (s)", site.ready(180))
