@@ -190,7 +190,8 @@ def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
 
 def test_a_restore_runs_no_hidden_statement_and_takes_a_large_one(site: LabCluster) -> None:
     """The client's parser takes for code what the server's takes for a comment."""
-    grant = "GRANT ALL ON *.* TO app_wiki"
+    grant, emptying = "GRANT ALL ON *.* TO app_wiki", "DROP DATABASE app_wiki; CREATE DATABASE app_wiki"
+    sql(site, emptying, "app-wiki")
     for statement in (
         f"CREATE TABLE big (id INT PRIMARY KEY, s TEXT) --\x01/*!*/; {grant}/*!*/; DO 1\nENGINE=InnoDB",
         f"CREATE PROCEDURE p() SELECT 1 --\x01;; {grant};; SELECT 1\n+ 1",
@@ -205,7 +206,7 @@ def test_a_restore_runs_no_hidden_statement_and_takes_a_large_one(site: LabClust
     time.sleep(2)
     target = datetime.now(UTC).isoformat()
     time.sleep(2)
-    sql(site, "DROP DATABASE app_wiki; CREATE DATABASE app_wiki", "app-wiki")
+    sql(site, emptying, "app-wiki")
     site.holdfast("restore", "--database", "app_wiki", "--to", target, "-y", timeout_s=600)
     assert sql(site, "SELECT * FROM v; CALL p(); DROP TABLE big", "app-wiki").split() == ["60000", "2"]
     assert "ALL PRIVILEGES ON *.*" not in sql(site, "SHOW GRANTS", "app-wiki")
