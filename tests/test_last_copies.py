@@ -1,7 +1,9 @@
 """No backup stops in silence, no stranger has one deleted, and nothing unimportant blocks an update."""
 
 import json
+import stat
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -11,10 +13,13 @@ from holdfast.components.galera.service.catalog import Entry, lacks_binlog
 from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside
 from holdfast.components.galera.service.state import RecoveryTarget
 from holdfast.components.patcher.service.apt import failed_vendors, old_kernels
+from holdfast.components.pgbackrest.service.wal import limit_archive
 from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service import retention, streams
 from holdfast.components.restic.service.backups import counts
-from holdfast.components.restic.service.repository import Snapshot
+from holdfast.components.restic.service.repository import Listing, Snapshot
 from holdfast.components.restic.service.retention import expired
+from holdfast.components.restic.service.settings import Repository, Settings
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
 from holdfast.model.dump import DumpError
 from holdfast.model.probes import Output
@@ -58,6 +63,44 @@ def test_a_backup_with_far_fewer_files_is_named() -> None:
     answer = {"now": NOW, "note": {"newest": {"b": NOW}, "counts": seen}, "checks": {}}
     warning = read_files(Output(0, json.dumps(answer), ""), saves=True).warnings[Code.BACKUP_SHRUNK]
     assert "has 0 files, one of this week had 500" in warning
+
+
+def test_only_the_streams_beside_the_files_that_were_there_first_count(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A web host can add one there at any time."""
+    place = Repository("b", "/files")
+    full = made("old", DAY_S, application="", of="galera", what="full")
+    beside = [full]
+    monkeypatch.setattr(streams, "EARLIER_IDS", tmp_path / "ids.json")
+    monkeypatch.setattr(streams, "settings", lambda: Settings("a", 7, (place,), {}))
+    monkeypatch.setattr(streams, "listings", lambda _: [Listing(place, beside)])
+
+    def counted(*stored: Snapshot) -> list[str]:
+        return [each.id for each in streams.earlier_streams(Listing(place, stored)).snapshots]
+
+    assert counted() == ["files:old"]
+    beside.append(replace(full, id="forged"))
+    assert counted() == counted(replace(full, id="new")) == ["files:old"]
+    beside.remove(full)
+    assert counted(replace(full, id="new")) == []
+
+
+@pytest.mark.parametrize(("age_s", "expected"), [(KEEP_S - 1, []), (KEEP_S, ["old"])])
+def test_those_streams_stay_until_the_store_covers_the_retention(
+    monkeypatch: pytest.MonkeyPatch, age_s: float, expected: list[str]
+) -> None:
+    place, full = Repository("b", "/files"), made("new", age_s, application="", of="galera", what="full")
+    monkeypatch.setattr(retention, "settings", lambda: Settings("a", 7, (), {}, (replace(place, is_store=True),)))
+    monkeypatch.setattr(retention, "snapshots", lambda _: [full])
+    assert retention.superseded(place, [replace(full, id="old"), made("files", 0)], NOW - KEEP_S) == expected
+
+
+def test_an_archive_is_closed_and_opened_with_all_its_folders(tmp_path: Path) -> None:
+    (segments := tmp_path / "archive/postgres/17-1/0000000100000000").mkdir(parents=True)
+    for is_open in (False, True):
+        limit_archive(tmp_path, is_open=is_open)
+        assert {bool(each.stat().st_mode & stat.S_IWUSR) for each in (segments, segments.parent)} == {is_open}
 
 
 def test_the_latest_state_is_not_one_before_a_gap() -> None:
