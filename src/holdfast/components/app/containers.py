@@ -55,10 +55,8 @@ def _get(layer: Layer) -> str:
         return f"podman pull --quiet {image} && podman tag {image} {_NAME}"
     if options.image.endswith(ARCHIVES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED} | head -n 1)" {_NAME}'
-    # Its RUN lines get the users of the application's containers: root may connect to everything on this host.
-    users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS}" for kind in ("uid", "gid"))
     # Without a registry the last known base is good enough.
-    return f"podman build --network=host {users} --pull=newer --tag={_NAME} --file={image} ."
+    return f"podman build --network=host --pull=newer --tag={_NAME} --file={image} ."
 
 
 def image_check() -> File:
