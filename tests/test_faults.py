@@ -54,11 +54,14 @@ class FakeHypervisor:
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         return paper("delay", host, str(delay_ms), str(jitter_ms))
 
-    def slow_disk(self, host: str) -> Injection:
-        return paper("slow_disk", host)
+    def slow_disk(self, host: str, writes_per_s: int) -> Injection:
+        return paper("slow_disk", host, str(writes_per_s))
 
     def hang_disk(self, host: str) -> Injection:
         return paper("hang_disk", host)
+
+    def limit_memory(self, host: str) -> Injection:
+        return paper("limit_memory", host)
 
 
 def paper(*argv: str) -> Injection:
@@ -184,7 +187,7 @@ def test_a_partial_cut_leaves_what_it_says() -> None:
 
 def test_without_a_hypervisor_its_faults_do_nothing() -> None:
     for fault in faults().values():
-        if fault.needs and fault.name != "machine-disk-full":
+        if set(fault.needs) - {"full_disk"}:
             assert fault.injections(Targets(("a",), everyone("three")), None) == ()
 
 
@@ -302,6 +305,8 @@ ANSWERS = [
     ("machine-cpu", Output(0, "138407000\n"), "greedy processes took 0.1 s of the processors"),
     ("machine-cpu", Output(0, "[not set]\n"), ""),
     ("machine-cpu", Output(0, "18446744073709551615\n"), ""),
+    ("nginx-flood", Output(0, "97"), "over 500 requests of 120 kB were sent, and the disk of a is 97 % full"),
+    ("nginx-flood", Output(1), ""),
     ("machine-disk-full", Output(0, "Avail\n1048576\n"), "1024 KiB of the disk are left"),
     ("machine-disk-full", Output(0, "Avail\n76122714112\n"), ""),
 ]

@@ -155,7 +155,7 @@ def test_evidence_of_delay() -> None:
 
 
 def test_evidence_of_a_slow_disk_is_the_limit_in_force() -> None:
-    read = HYPERVISOR_OF_LAB.slow_disk("a").evidence[0].read
+    read = HYPERVISOR_OF_LAB.slow_disk("a", 100).evidence[0].read
     assert read(Output(0, "100 0.104")) == "100 writes a second reach the disk of a, and one took 0.10 s"
     assert [read(each) for each in (Output(0, "0 0.3"), Output(0, ""), Output(1, "100 0.1"))] == ["", "", ""]
 
@@ -173,16 +173,16 @@ def test_limits_are_taken_off_all_devices_that_ever_had_one(tmp_path: Path, monk
     monkeypatch.setattr(slow_disk, "directory", lambda *_: tmp_path)
     monkeypatch.setattr(disk, "device", lambda _: number)
     assert slow_disk.free_all("shop", ["a"]) == []
-    slow_disk.main(["slow", "shop", "a"])
+    slow_disk.main(["slow", "shop", "a", "100"])
     number = "7:4"  # It was off and on again, and is made slow once more.
-    slow_disk.main(["slow", "shop", "a"])
+    slow_disk.main(["slow", "shop", "a", "100"])
     assert limits == {"7:1": "100", "7:4": "100"}
     assert slow_disk.free_all("shop", ["a"]) == ["slow disk of a"]
     assert limits == {"7:1": "0", "7:4": "0"}
     assert slow_disk.free_all("shop", ["a"]) == []
     number = ""
     with pytest.raises(LabError, match="the disk of a is not in use"):
-        slow_disk.main(["slow", "shop", "a"])
+        slow_disk.main(["slow", "shop", "a", "100"])
 
 
 def test_blows_fall_underneath_and_can_be_undone() -> None:
@@ -190,7 +190,7 @@ def test_blows_fall_underneath_and_can_be_undone() -> None:
     injections = (
         HYPERVISOR_OF_LAB.power_off("a"),
         HYPERVISOR_OF_LAB.freeze("a"),
-        HYPERVISOR_OF_LAB.slow_disk("a"),
+        HYPERVISOR_OF_LAB.slow_disk("a", 100),
         *lines,
     )
     assert {injection.place for injection in injections} == {HYPERVISOR}
@@ -215,7 +215,7 @@ def test_power_comes_back_without_a_cluster_file() -> None:
 
 def test_commands_name_modules_that_can_be_run() -> None:
     lab = HYPERVISOR_OF_LAB
-    injections = (lab.slow_disk("a"), lab.freeze("a"), lab.power_off("a"), lab.delay("a", 10, 1))
+    injections = (lab.slow_disk("a", 100), lab.freeze("a"), lab.power_off("a"), lab.delay("a", 10, 1))
     modules = {each.inject[-1][3] for each in injections}
     assert modules == {each.__name__ for each in (slow_disk, freezer, power, slow_link)}
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
 from lab.cluster import LabCluster
 from lab.measurements import Measured
@@ -56,7 +57,7 @@ def tired_disk(cluster: LabCluster) -> Iterator[str]:
     host, lab = cluster.leader("postgres"), cluster.lab.plan.name
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(slow_disk, "WRITES_PER_S", WRITES_PER_S)
-        slow_disk.slow(lab, host)
+        slow_disk.slow(lab, host, ROTATING_WRITES_PER_S)
     try:
         yield f"the disk of {host}"
     finally:

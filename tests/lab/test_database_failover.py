@@ -91,11 +91,14 @@ DRILLS = (
     "slow-leader",
 )
 # Seconds without a write. A disk is given 7 s before it counts as hanging.
-DISK_DRILLS = {
+SICK_DRILLS = {
     "leader-disk-full": 10.0,
     "replica-disk-full": 10.0,
     "leader-disk-hang": 30.0,
     "replica-disk-hang": 15.0,
+    "replica-lags": 10.0,
+    "leader-no-memory": 30.0,
+    "replica-no-memory": 10.0,
 }
 
 
@@ -170,8 +173,8 @@ def test_a_drill_is_kept(database: Database, measured: Measured, drill: str) -> 
     note(measured, played(database.cluster, measured, drill))
 
 
-@pytest.mark.parametrize(("drill", "bound_s"), DISK_DRILLS.items())
-def test_a_sick_disk_stops_nobody_else(database: Database, measured: Measured, drill: str, bound_s: float) -> None:
+@pytest.mark.parametrize(("drill", "bound_s"), SICK_DRILLS.items())
+def test_a_sick_server_stops_nobody_else(database: Database, measured: Measured, drill: str, bound_s: float) -> None:
     """A drill is kept only if the cluster is healthy again by itself."""
     record = played(database.cluster, measured, drill)
     gap_s = note(measured, record)

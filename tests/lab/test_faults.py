@@ -242,7 +242,7 @@ def test_a_full_disk_is_the_machines_own(site: Site) -> None:
 
 @pytest.mark.long
 def test_a_slow_disk_is_slow_for_one_machine_and_until_it_is_healed(site: Site) -> None:
-    injection, name = site.hypervisor.slow_disk("b"), site.lab.plan.name
+    injection, name = site.hypervisor.slow_disk("b", 100), site.lab.plan.name
     if why := site.hypervisor.lacks("slow_disk"):
         pytest.skip(why)
     before = limits()

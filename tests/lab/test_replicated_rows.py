@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
+from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
 from lab.cluster import LabCluster, describe
 from lab.edges import seconds_until
@@ -153,7 +154,7 @@ def test_a_replica_that_cannot_keep_up_stands_aside(site: LabCluster, measured: 
     begun = site.inside(host, "date", "+@%s").strip()
     load = "BEGIN NOT ATOMIC FOR i IN 1 .. 3000 DO INSERT INTO orders VALUES (); END FOR; END"
     with Orders(site) as orders:
-        slow_disk.slow(lab, host)
+        slow_disk.slow(lab, host, ROTATING_WRITES_PER_S)
         try:
             begun_s = time.monotonic()
             assert sql(site, f"SET max_statement_time = 60;\nDELIMITER //\n{load}//") == ""

@@ -51,6 +51,15 @@ address=$1
 shift
 openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x509 -noout -checkend 0 -enddate
 """
+_FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = "holdfast-drill-flood.service", "/run/holdfast-flood", "/var/lib/holdfast-ballast"
+_ADD_BALLAST = """
+set -eu
+length=$(df -B1 --output=used,avail /var/lib | awk -v to="$2" 'END { printf "%.0f", ($1 + $2) * to / 100 - $1 }')
+[ "$length" -le 0 ] || fallocate --length "$length" "$1"
+"""
+_FLOODED = """
+grep -qF "$2" "$1" && df --output=pcent /var/lib | tr -dc 0-9
+"""
 
 
 def kill_unit(host: str, unit: str, *, whom: str = "all") -> Injection:
@@ -86,6 +95,21 @@ def run_beside(host: str, unit: str, options: tuple[str, ...], argv: Argv, evide
     """Run a program in a transient unit of its own until it is healed."""
     start = ("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, "--", *argv)
     return Injection(host, (start,), (shell(_STOP_TRANSIENT, unit),), (evidence,))
+
+
+def fill_disk(host: str, percent: int, argv: Argv, sign: str, sentence: str, *after: Argv) -> Injection:
+    """Fill a host's disk to so many per cent, and run a program that wants the rest of it.
+
+    The evidence is a ``sign`` in what that prints, told by a ``sentence``. ``after``: what healing runs last.
+    """
+
+    def read(output: Output) -> str:
+        return "" if output.exit_code else f"{sentence}, and the disk of {host} is {int(output.stdout)} % full"
+
+    options = (f"--property=StandardOutput=truncate:{_FLOOD_OUTPUT}", "--property=Nice=10")
+    flood = run_beside(host, _FLOOD_UNIT, options, argv, Evidence(shell(_FLOODED, _FLOOD_OUTPUT, sign), read))
+    inject = (shell(_ADD_BALLAST, _BALLAST, str(percent)), *flood.inject)
+    return Injection(host, inject, (*flood.heal, ("rm", "--force", _BALLAST, _FLOOD_OUTPUT), *after), flood.evidence)
 
 
 def reload_unit(unit: str) -> Argv:

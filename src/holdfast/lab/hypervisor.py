@@ -1,8 +1,8 @@
-"""Faults from under the machines of a lab: power, cables, frames, disks. Commands for this computer."""
+"""Faults from under the machines of a lab: power, cables, frames, disks, memory. Commands for this computer."""
 
 from collections.abc import Callable, Sequence
 
-from holdfast.lab import disk, freezer, partitions, power_on, slow_disk, slow_link
+from holdfast.lab import disk, freezer, memory, partitions, power_on, slow_disk, slow_link
 from holdfast.lab.computer import attempt, lab_obstacle, module_argv
 from holdfast.lab.partitions import Cut
 from holdfast.lab.plan import LabPlan, machine_of
@@ -72,16 +72,15 @@ class LabHypervisor:
         inject = slow_link.argv("start", name, host, delay_ms, jitter_ms)
         return _injection(inject, slow_link.argv("stop", name, host), shown)
 
-    def slow_disk(self, host: str) -> Injection:
+    def slow_disk(self, host: str, writes_per_s: int) -> Injection:
         """Let few writes a second reach a machine's disk; reading is as quick as before."""
         machine_of(self.plan, host)
         name = self.plan.name
         shown = Evidence(
             module_argv("slow_disk", "show", name, host), lambda output: _slow(output, host), timeout_s=20.0
         )
-        return _injection(
-            module_argv("slow_disk", "slow", name, host), module_argv("slow_disk", "free", name, host), shown
-        )
+        slow = module_argv("slow_disk", "slow", name, host, str(writes_per_s))
+        return _injection(slow, module_argv("slow_disk", "free", name, host), shown)
 
     def hang_disk(self, host: str) -> Injection:
         """Let every write to a machine's disk wait; reading is as quick as before."""
@@ -90,6 +89,12 @@ class LabHypervisor:
             module_argv("slow_disk", verb, self.plan.name, host) for verb in ("hang", "free", "hangs")
         )
         return _injection(hang, free, Evidence(hangs, _said("yes", f"no write reaches the disk of {host}")))
+
+    def limit_memory(self, host: str) -> Injection:
+        """Leave a machine no more memory than its processes hold."""
+        machine_of(self.plan, host)
+        limit, free, show = (module_argv("memory", verb, self.plan.name, host) for verb in ("limit", "free", "show"))
+        return _injection(limit, free, Evidence(show, lambda output: _starved(output, host)))
 
 
 def _injection(inject: tuple[str, ...], heal: tuple[str, ...], shown: Evidence) -> Injection:
@@ -116,6 +121,11 @@ def _slow(output: Output, host: str) -> str:
     return f"{limit} writes a second reach the disk of {host}, and one took {float(took_s):.2f} s"
 
 
+def _starved(output: Output, host: str) -> str:
+    hits, kills = map(int, output.stdout.split()) if output.exit_code == 0 and output.stdout else (0, 0)
+    return f"{host} ran out of memory {hits:,} times, and the OOM killer ended {kills} processes" if hits else ""
+
+
 def _lacks(plan: LabPlan, capability: str) -> str:
     if why := lab_obstacle():
         return why
@@ -131,6 +141,8 @@ def _lacks(plan: LabPlan, capability: str) -> str:
         return _lacks_disks(plan)
     if capability == "slow_disk":
         return _lacks_disks(plan) or slow_disk.obstacle()
+    if capability == "memory":
+        return next(filter(None, (memory.obstacle(plan.name, each.name) for each in plan.machines)), "")
     return f"the lab cannot do {capability!r}"
 
 

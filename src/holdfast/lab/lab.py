@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.lab import disk, freezer, image, machine, network, owner, partitions, power, slow_disk, slow_link
+from holdfast.lab import disk, freezer, image, machine, memory, network, owner, partitions, power, slow_disk, slow_link
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
 from holdfast.lab.processes import Processes, running
@@ -95,7 +95,7 @@ class Lab:
 
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.names(self.plan.name)
-        stopped = [*slow_link.stop_all(name, hosts), *freezer.thaw_all(name, hosts)]
+        stopped = [*slow_link.stop_all(name, hosts), *freezer.thaw_all(name, hosts), *memory.free_all(name, hosts)]
         undone = [*stopped, *slow_disk.free_all(name, hosts), *partitions.remove_all(name)]
         if undone:
             self._say(f"undid faults that were still active: {', '.join(undone)}")

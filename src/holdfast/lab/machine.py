@@ -9,7 +9,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from holdfast.lab import disk, image, network
+from holdfast.lab import disk, image, memory, network
 from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, run, systemd_host
 from holdfast.lab.plan import (
     LabError,
@@ -164,7 +164,8 @@ def _launcher(lab: str, host: str, image_name: str) -> list[str]:
     overlay = f"{image.lowerdir(image_name)},upperdir={upper},workdir={work}"
     group = "" if systemd_host() else f"holdfast/{lab}/{host}"
     arguments = [str(place / "console.log"), overlay, str(place / "root"), str(disk.plain(place)), group]
-    return [*PRIVATE_MOUNTS, *disk.launcher(place), "sh", "-c", LAUNCH, "holdfast-lab", *arguments]
+    accounted = () if systemd_host() else memory.launcher(lab, host)
+    return [*accounted, *PRIVATE_MOUNTS, *disk.launcher(place), "sh", "-c", LAUNCH, "holdfast-lab", *arguments]
 
 
 def nspawn_argv(lab: str, host: str) -> list[str]:
@@ -209,6 +210,8 @@ def remove_cgroups(lab: str) -> None:
     """Remove the control groups of a lab whose machines are all off."""
     if not systemd_host():
         run([*PRIVATE_MOUNTS, "sh", "-c", REMOVE_CGROUPS, "holdfast-lab", f"holdfast/{lab}"])
+    for host in names(lab):
+        memory.remove_group(lab, host)
 
 
 def answers_ssh(address: str, timeout_s: float = 0.5) -> bool:

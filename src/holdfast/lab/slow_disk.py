@@ -1,7 +1,7 @@
 """Disks of machines made slow and quick again: `python -m holdfast.lab.slow_disk VERB LAB HOST`.
 
-``slow``, ``free``, or ``show``, which prints the limit in force (writes a second, 0 for none) and how long a small
-write took until it was on the disk (s). ``hang`` lets no write through; ``hangs`` prints "yes" while that holds.
+``slow`` (then the writes a second), ``free``, or ``show``, which prints the limit in force (0 for none) and how long a
+small write took until it was on the disk (s). ``hang`` lets no write through; ``hangs`` prints "yes" while that holds.
 
 The limit is the block layer's, for the loop device as a whole and whoever writes: one of the machine's own control
 group would let pass what the file system's journal writes, and that is what a sync waits for.
@@ -15,9 +15,6 @@ from holdfast.lab.computer import PRIVATE_MOUNTS, attempt, run, run_main
 from holdfast.lab.plan import LabError
 from holdfast.lab.processes import directory, running
 
-# What a rotating disk does. The three-machine lab writes 8 to 13 times a second to each disk at rest, 70 to 80 times
-# under the loads of a drill; with 20 a second orders stood still for up to 14 s.
-WRITES_PER_S = 100
 # In a mount namespace of its own: on some computers the hierarchy is mounted elsewhere, or not at all.
 MOUNT = """
 set -eu
@@ -51,15 +48,15 @@ def obstacle() -> str:
     return "" if tried.returncode == 0 else "this computer has no blkio control groups of version 1 to limit a disk"
 
 
-def slow(lab: str, host: str, *, hang: bool = False) -> None:
-    """Make the disk of a running machine slow, or let it ``hang``. Raises LabError."""
+def slow(lab: str, host: str, writes_per_s: int) -> None:
+    """Make the disk of a running machine slow; with 0 writes a second it hangs. Raises LabError."""
     number = disk.device(directory(lab, host))
     if not number:
         raise LabError(f"the disk of {host} is not in use")
     # Noted first: what is not noted would not be undone.
     (directory(lab, host) / NOTE).write_text("\n".join(sorted({*_noted(lab, host), number})))
     # At a byte a second, a block takes over an hour.
-    _limit([number], *((0, 1) if hang else (WRITES_PER_S, 0)))
+    _limit([number], writes_per_s, 0 if writes_per_s else 1)
 
 
 def free(lab: str, host: str) -> bool:
@@ -98,7 +95,7 @@ def _limit(numbers: Sequence[str], writes_per_s: int, bytes_per_s: int) -> None:
 
 def main(arguments: Sequence[str]) -> str:
     """Do what the arguments say. Raises LabError."""
-    verb, lab, host = arguments
+    verb, lab, host, *writes_per_s = arguments
     if not directory(lab, host).is_dir():
         return ""
     if verb == "show":
@@ -109,7 +106,7 @@ def main(arguments: Sequence[str]) -> str:
     if verb == "free":
         free(lab, host)
     else:
-        slow(lab, host, hang=verb == "hang")
+        slow(lab, host, 0 if verb == "hang" else int(*writes_per_s))
     return ""
 
 

@@ -58,8 +58,8 @@ class Targets:
 class Hypervisor(Protocol):
     """The computer that runs the machines, where it is ours. Methods return injections; none does anything yet.
 
-    ``lacks(capability)``: why ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk`` or ``full_disk``
-    cannot be used here, "" when it can.
+    ``lacks(capability)``: why ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk``, ``full_disk``
+    or ``memory`` cannot be used here, "" when it can.
     """
 
     def lacks(self, capability: str) -> str:
@@ -83,11 +83,14 @@ class Hypervisor(Protocol):
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host."""
 
-    def slow_disk(self, host: str) -> Injection:
+    def slow_disk(self, host: str, writes_per_s: int) -> Injection:
         """Let few writes a second reach a host's disk."""
 
     def hang_disk(self, host: str) -> Injection:
         """Let no write reach a host's disk; all of them wait, and end when it is healed."""
+
+    def limit_memory(self, host: str) -> Injection:
+        """Leave a host no more memory than its processes hold: it thrashes, and the OOM killer acts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +106,8 @@ class Fault:
     - ``hold_s``: how long it stays in force, in seconds, unless a drill says otherwise.
     - ``injections(targets, hypervisor)``: what is done. ``hypervisor`` is None where nothing is ours but SSH.
     - ``needs``: capabilities of the hypervisor it uses; none: it is done over SSH alone, and safe to do so.
-    - ``is_drill``: it is a drill by itself, though the catalogue has no code for it.
+    - ``is_drill``: it is a drill by itself, though the catalogue has no code for it. ``fast``: that drill belongs
+      to the suite of ten minutes.
     """
 
     name: str
@@ -116,6 +120,7 @@ class Fault:
     hold_s: float = 20.0
     needs: tuple[str, ...] = ()
     is_drill: bool = False
+    fast: bool = False
 
 
 @dataclass(frozen=True, slots=True)

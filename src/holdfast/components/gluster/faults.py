@@ -1,18 +1,33 @@
-"""What only this engine can suffer: too few copies to decide."""
+"""What only this engine can suffer: too few copies to decide, and uploads without end."""
 
 from holdfast.components.gluster.build import SERVER
 from holdfast.components.gluster.spec import MAJORITY
-from holdfast.components.injections import keep_down
+from holdfast.components.injections import fill_disk, keep_down, on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
+from holdfast.model.folders import mounted
+from holdfast.model.quoting import shell
+from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
+
+_UPLOAD = """
+mkdir "$1" || exit
+while true; do
+    dd if=/dev/zero of="$(mktemp --dry-run --tmpdir="$1")" bs=1M count=8 conv=fsync status=none || sleep 1
+done
+"""
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
-    """Return the fault of this engine."""
+    """Return the faults of this engine."""
     keepers = contexts[0].layer.hosts if contexts else ()
 
     def injections(_targets: Targets, _hypervisor: Hypervisor | None) -> tuple[Injection, ...]:
         return tuple(keep_down(host, SERVER) for host in keepers[:MAJORITY])
+
+    def flood(host: str) -> Injection:
+        folder = f"{mounted(contexts[0].layer.name)}/.drill-{host}"
+        upload, remove = shell(_UPLOAD, folder), ("rm", "--force", "--recursive", folder)
+        return fill_disk(host, UPLOADS_REFUSED_PERCENT - 1, upload, "No space left", "uploads are refused", remove)
 
     return (
         Fault(
@@ -23,5 +38,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "two of the three copies of shared files are down: the last one neither reads nor writes",
             injections,
             is_drill=True,
+        ),
+        Fault(
+            "gluster-flood",
+            "upload files without end, which fill all disks at once",
+            "everyone",
+            "uploads are refused, and the database goes on",
+            "uploads have filled the disks up to their limit",
+            on_each_host(keepers, flood),
+            hold_s=25.0,
+            needs=("full_disk",),
+            is_drill=True,
+            fast=True,
         ),
     )

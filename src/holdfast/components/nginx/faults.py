@@ -1,11 +1,11 @@
 """What only this engine can suffer: dead workers, a wrong configuration, a full log disk, an expired certificate."""
 
-from holdfast.components.injections import expire_certificate, on_each_host, reload_unit, swap_file
+from holdfast.components.injections import expire_certificate, fill_disk, on_each_host, reload_unit, swap_file
 from holdfast.components.nginx.build import CERTIFICATE, CONFIG, HTTPS_PORT, KEY, UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output
-from holdfast.model.quoting import shell
+from holdfast.model.quoting import python, shell
 
 _LOGS = "/var/log/nginx"
 # The last line is one that no server understands.
@@ -48,6 +48,19 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
+# Logged whole, 50 of these a second would take 360 MB in 40 s; 4 % of a lab's disk are less.
+_FLOOD = """
+import contextlib, http.client, itertools, ssl, sys, time
+link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())
+for sent in itertools.count(1):
+    link.request("GET", "/.env/" + "x-" * 30_000, headers={"User-Agent": '"' * 60_000})
+    with contextlib.suppress(ConnectionError):
+        link.getresponse().read()
+    if sent == 500:
+        print("flooded", flush=True)
+    time.sleep(0.015)
+"""
+_FLOODED_PERCENT = 96
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
@@ -80,6 +93,17 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "the disk with the access log of {hosts} is full",
             on_each_host(known, _no_logs),
             ("D2",),
+        ),
+        Fault(
+            "nginx-flood",
+            "send the longest requests that the edge takes, while all disks are nearly full",
+            "everyone",
+            "the access log fills no disk, and the database goes on",
+            "somebody floods the edge with long requests",
+            on_each_host(known, _flood),
+            hold_s=40.0,
+            needs=("full_disk",),
+            is_drill=True,
         ),
         Fault(
             "nginx-certificate",
@@ -126,6 +150,11 @@ def read_full(output: Output) -> str:
     """Read ``df``: whether the drill's small disk lies there, and is full."""
     last = output.stdout.splitlines()[-1].split() if output.stdout else []
     return "0 bytes are left for logs" if output.exit_code == 0 and last == ["tmpfs", "0"] else ""
+
+
+def _flood(host: str) -> Injection:
+    stranger = python(_FLOOD, str(HTTPS_PORT))
+    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 500 requests of 120 kB were sent")
 
 
 def _expire(host: str) -> Injection:

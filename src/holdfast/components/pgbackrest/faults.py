@@ -1,12 +1,13 @@
-"""What only backups can suffer: a storage that is away, a wrong password, a damaged file."""
+"""What only backups can suffer: a storage that is away, a wrong password, a damaged file, no room."""
 
-from holdfast.components.injections import on_each_member, said, swap_file
-from holdfast.components.pgbackrest.build import OWN, REPOSITORY
+from holdfast.components.injections import fill_disk, on_each_member, said, swap_file
+from holdfast.components.pgbackrest.build import OWN, PROGRAM, REPOSITORY
 from holdfast.model.component import Context
 from holdfast.model.fault import Argv, Evidence, Fault, Injection
 from holdfast.model.quoting import shell
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
 
 _ORDERS = "orders go on, and nothing acknowledged is lost; the WAL that was missed is archived later"
 # A file in the place of the directory: whoever wants to write there is refused at once.
@@ -78,7 +79,23 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             on_each_member(keepers, _damage),
             ("G2",),
         ),
+        Fault(
+            "pgbackrest-no-room",
+            "start a backup while the disks of its repositories are nearly full",
+            "everyone",
+            "the backup gives up, and the database goes on",
+            "the disks of the repositories have no room for a backup",
+            on_each_member(keepers, _no_room),
+            needs=("full_disk",),
+            is_drill=True,
+        ),
     )
+
+
+def _no_room(context: Context) -> Injection:
+    # Healing makes the backup: the cluster is not healthy while its last one has failed.
+    backup, percent = (PROGRAM, "run"), BACKUPS_REFUSED_PERCENT + 1
+    return fill_disk(context.host.name, percent, backup, "kept for databases", "the backup was refused", backup)
 
 
 def _away(context: Context) -> Injection:

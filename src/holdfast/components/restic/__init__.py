@@ -1,12 +1,13 @@
 """restic: the files of applications, in the repositories that keep the backups of databases."""
 
 from holdfast.components.restic.build import build, data, declare
+from holdfast.components.restic.faults import faults
 from holdfast.components.restic.inventory import inventory
 from holdfast.components.restic.probes import probes
 from holdfast.components.restic.spec import place
 from holdfast.components.restic.state import state_copies
 from holdfast.components.restic.tasks import back_up, restore_files
-from holdfast.model.contract import BackupTasks, Component, Membership
+from holdfast.model.contract import BackupTasks, Component, Drills, Membership
 
 component = Component(
     name="restic",
@@ -19,4 +20,5 @@ component = Component(
     probes=probes,
     membership=Membership(data=data),
     backups=BackupTasks(inventory=inventory, back_up=back_up, restore_files=restore_files, state_copies=state_copies),
+    drills=Drills(faults=faults),
 )

@@ -97,9 +97,8 @@ def _vip_keeper(design: Design) -> str:
 
 def _alone(fault: Fault) -> Scenario:
     planned = PlannedFault(fault.name, fault.target)
-    return Scenario(
-        fault.name, fault.title.format(hosts=spoken(fault.target)), (planned,), fault.codes, fault.promise
-    )
+    title = fault.title.format(hosts=spoken(fault.target))
+    return Scenario(fault.name, title, (planned,), fault.codes, fault.promise, fast=fault.fast)
 
 
 def spoken(word: str) -> str:

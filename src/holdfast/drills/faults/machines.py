@@ -1,4 +1,4 @@
-"""Faults that every machine has: power, cables, packets, processors, disks. From hypervisor, or over SSH."""
+"""Faults that every machine has: power, cables, packets, processors, disks, memory."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -10,6 +10,8 @@ from holdfast.model.quoting import python, shell
 
 _SERVES = "clients are served within the promised time, and nothing acknowledged is lost"
 _UNNOTICED = "clients notice nothing but slowness, and no role changes"
+# Three lab machines write 8 to 13 times a second to each disk at rest, and 70 to 80 times under the loads of a drill.
+ROTATING_WRITES_PER_S, FAILING_WRITES_PER_S = 100, 20
 _HOG_UNIT = "holdfast-drill-cpu.service"
 _HOG = """
 import os
@@ -238,14 +240,8 @@ def _exhausted() -> tuple[Fault, ...]:
             hold_s=35.0,
             needs=("full_disk",),
         ),
-        _underneath(
-            "machine-slow-disk",
-            "slow the disk of {hosts} down to 100 writes a second",
-            "writing to the disk of {hosts} takes far longer than usual",
-            "slow_disk",
-            lambda hypervisor, targets: tuple(hypervisor.slow_disk(host) for host in targets.hosts),
-            promise=_UNNOTICED,
-        ),
+        _slow_disk("machine-slow-disk", ROTATING_WRITES_PER_S, _UNNOTICED),
+        _slow_disk("machine-failing-disk", FAILING_WRITES_PER_S, _SERVES),
         _underneath(
             "machine-disk-hang",
             "let every write to the disk of {hosts} hang",
@@ -254,6 +250,24 @@ def _exhausted() -> tuple[Fault, ...]:
             lambda hypervisor, targets: tuple(hypervisor.hang_disk(host) for host in targets.hosts),
             hold_s=45.0,
         ),
+        _underneath(
+            "machine-no-memory",
+            "leave {hosts} no memory to spare",
+            "{hosts} has run out of memory",
+            "memory",
+            lambda hypervisor, targets: tuple(hypervisor.limit_memory(host) for host in targets.hosts),
+        ),
+    )
+
+
+def _slow_disk(name: str, writes_per_s: int, promise: str) -> Fault:
+    return _underneath(
+        name,
+        f"slow the disk of {{hosts}} down to {writes_per_s} writes a second",
+        "writing to the disk of {hosts} takes far longer than usual",
+        "slow_disk",
+        lambda hypervisor, targets: tuple(hypervisor.slow_disk(host, writes_per_s) for host in targets.hosts),
+        promise=promise,
     )
 
 

@@ -185,6 +185,25 @@ SCENARIOS = (
         stays=True,
     ),
     Scenario(
+        "replica-lags",
+        "slow the disk of a replica down until it cannot keep up",
+        (PlannedFault("machine-failing-disk", "sync_standby"),),
+        promise="the others go on without it; it catches up when its disk is quick again",
+        stays=True,
+    ),
+    Scenario(
+        "leader-no-memory",
+        "let the leader's host run out of memory",
+        (PlannedFault("machine-no-memory", "leader"),),
+    ),
+    Scenario(
+        "replica-no-memory",
+        "let the host of a replica run out of memory",
+        (PlannedFault("machine-no-memory", "sync_standby"),),
+        promise="the others go on without it; it follows again when it has memory",
+        stays=True,
+    ),
+    Scenario(
         "dcs-pair-cut",
         "cut the way between the leader of the dcs and one follower (a half-dead switch)",
         (PlannedFault("pair-cut", "dcs_leader+dcs_follower"),),
