@@ -2,12 +2,14 @@
 
 import os
 import signal
+import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from holdfast.components.restic.service import progress, repository, restoring, settings
-from holdfast.components.restic.service.backups import back_up
+from holdfast.components.restic.service.backups import back_up, back_up_all
 from holdfast.host import records
 from holdfast.host.errors import Failed
 from test_all_lost import WITH_RESTIC, read, write
@@ -75,6 +77,28 @@ def test_without_a_fitting_backup_nothing_is_changed(uploads: Path, tmp_path: Pa
     (tmp_path / "KEY").write_text("another key")
     with pytest.raises(Failed, match=r"that old; b: .*wrong password"):
         restoring.restore("app", "latest", missing=False)
+    assert read(uploads) == {"new": "2"}
+
+
+@WITH_RESTIC
+def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(uploads: Path) -> None:
+    first, shared = settings.settings(), (str(uploads),)
+    first = replace(first, applications={"app": settings.Application(shared, "app-of-a-test", shared)})
+    second = replace(first, host="b", applications={"app": settings.Application((), "app-of-a-test", (), shared)})
+
+    def hosts_after_a_backup(late_s: float) -> list[str]:
+        assert back_up_all(second.places, late_s) == {}
+        return [each.host for each in repository.snapshots(second.places[0])]
+
+    records.write(settings.SETTINGS, second)
+    progress.mark("app")
+    assert hosts_after_a_backup(0) == ["a"], "a new server may see a folder that is only half restored"
+    os.utime(progress.KNOWN / "app", (0, time.time() - 3600))
+    assert hosts_after_a_backup(600) == ["a"]
+    assert hosts_after_a_backup(0) == ["a", "b (shared)"]
+    write(uploads)
+    records.write(settings.SETTINGS, first)
+    restoring.restore("app", "latest", missing=False)
     assert read(uploads) == {"new": "2"}
 
 

@@ -110,9 +110,9 @@ class SiteOptions(Options):
     )
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return every host, if the application has such files; the first one when all of them are shared."""
+        """Return every host, if the application has such files; the first two when all of them are shared."""
         if len(self.shared_files(spec)) == len(self.files):
-            return hosts[:1] if self.files else ()
+            return hosts[:2] if self.files else ()
         return hosts
 
     def shared_files(self, spec: "Spec") -> dict[str, str]:

@@ -154,7 +154,8 @@ class ArchiveTerms(Terms):
 class KeptFilesTerms(Terms):
     """Files that belong into backups: whose they are, in which ``folders``, and the system user who owns them.
 
-    ``shared``: those of the folders that are the same on all hosts.
+    ``shared``: those of the folders that are the same on all hosts. ``standby``: shared folders that another host
+    backs up, and this one only while that one does not.
     """
 
     kind: ClassVar[str] = "kept-files"
@@ -162,6 +163,7 @@ class KeptFilesTerms(Terms):
     folders: tuple[str, ...]
     user: str
     shared: tuple[str, ...] = ()
+    standby: tuple[str, ...] = ()
 
 
 class SavedFilesTerms(Terms):

@@ -95,10 +95,11 @@ def user(layer: Layer) -> User:
 
 
 def _files(spec: Spec, layer: Layer, host: Host) -> tuple[Offer[KeptFilesTerms], ...]:
-    """Return what is told of files that are to be kept. Those that all hosts share are one host's business."""
-    everywhere = tuple(shared(spec, layer).values()) if host.name in layer.hosts[:1] else ()
-    found = (*folders(spec, layer), *everywhere)
-    return (Offer(KeptFilesTerms(layer.name, found, called(layer), everywhere), port_of(layer)),) if found else ()
+    """Return which files are to be backed up. The first host has the shared ones, and the second one stands by."""
+    everywhere = tuple(shared(spec, layer).values())
+    own, standby = (everywhere if host.name in hosts else () for hosts in (layer.hosts[:1], layer.hosts[1:2]))
+    terms = KeptFilesTerms(layer.name, (*folders(spec, layer), *own), called(layer), own, standby)
+    return (Offer(terms, port_of(layer)),) if terms.folders or standby else ()
 
 
 def account(layer: Layer) -> str:

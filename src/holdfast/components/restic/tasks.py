@@ -8,22 +8,26 @@ from holdfast.model.backup_tasks import backup_task, data_task
 from holdfast.model.component import Context
 from holdfast.model.storage import repositories
 from holdfast.model.task import Task
+from holdfast.model.terms import KeptFilesTerms
 
 
 def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     """Save the files of applications now, on every host that has some."""
-    tasks = []
+    tasks, asked_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
+        # The host that backs up a shared folder may be among those that are left out.
+        argv = (PROGRAM, "run", *(("--shared",) if {each.name for each in context.peers} - asked_hosts else ()))
         if names := owners(context.spec, context.host.name):
             places = " and ".join(each.place for each in repositories(context.spec, context.layer))
             what = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
-            tasks.append(backup_task(context.member, (PROGRAM, "run"), what, "only what is new travels", asked))
+            tasks.append(backup_task(context.member, argv, what, "only what is new travels", asked))
     return tuple(tasks)
 
 
 def restore_files(context: Context, layer: str, wanted: str, missing: bool, asked: datetime) -> Task | None:
     """Bring the files back that an application had on this host at a moment; None when it has none here."""
-    if layer not in owners(context.spec, context.host.name):
+    kept = (each.offer.terms for each in context.bound(KeptFilesTerms))
+    if not any(each.application == layer and each.folders for each in kept):
         return None
     which = "files that are missing come" if missing else "all files go"
     argv = (PROGRAM, "restore", layer, wanted, *(("--missing",) if missing else ()))

@@ -1,10 +1,11 @@
 """restic-files: what is done with backups of applications' files on a server.
 
-restic-files run            a backup of each application here into every repository; fails when none took it
+restic-files run [--shared] a backup of each application here into every repository; fails when none took it.
+                            --shared: also of the shared folders that another host usually backs up
 restic-files upkeep         the same where one is due; fails when a repository did not take it, and is retried.
                             Applies the retention to the repositories that this host keeps
 restic-files check          verify those repositories, once a week
-restic-files mend           repair what dead processes and power cuts have left in the repository on this host
+restic-files mend FOLDER    repair what dead processes and power cuts have left in a repository on this host
 restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
 restic-files list           the backups in every repository, as JSON
 restic-files state          upload the cluster's sealed state to the storages that this host keeps, if it is new
@@ -25,7 +26,7 @@ from pathlib import Path
 from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .backups import back_up_all, list_backups, start_upkeep, stop_upkeep, upkeep, verify_if_due
+from .backups import LATE_S, back_up_all, list_backups, start_upkeep, stop_upkeep, upkeep, verify_if_due
 from .cluster_state import upload_state
 from .progress import exclusive
 from .repair import repair
@@ -35,8 +36,8 @@ from .settings import settings
 from .streams import download, list_streams, upload
 
 ARGUMENTS = {
-    **dict.fromkeys(("run", "upkeep", "check", "mend", "list", "state"), ()),
-    "serve": ("folder",),
+    **dict.fromkeys(("run", "upkeep", "check", "list", "state"), ()),
+    **dict.fromkeys(("mend", "serve"), ("folder",)),
     "first": ("application",),
     "restore": ("application", "target"),
     "keep": ("repository", "owner", "what", "name"),
@@ -53,6 +54,7 @@ def parse(words: list[str]) -> argparse.Namespace:
         verb = verbs.add_parser(name)
         for argument in arguments:
             verb.add_argument(argument)
+    verbs.choices["run"].add_argument("--shared", action="store_true")
     verbs.choices["first"].add_argument("--empty", action="store_true")
     verbs.choices["restore"].add_argument("--missing", action="store_true")
     verbs.choices["keep"].add_argument("words", nargs="*")
@@ -72,7 +74,9 @@ def main(given: argparse.Namespace) -> None:
         sys.exit(serve(Path(given.folder), given.command))
     elif given.verb == "list":
         print(records.text(list_backups()))
-    elif chore := {"check": verify_if_due, "mend": repair, "state": upload_state}.get(given.verb):
+    elif given.verb == "mend":
+        repair(given.folder)
+    elif chore := {"check": verify_if_due, "state": upload_state}.get(given.verb):
         chore()
     elif given.verb == "restore":
         stop_upkeep()
@@ -87,7 +91,7 @@ def main(given: argparse.Namespace) -> None:
                 first(given.application, given.empty)
             elif given.verb == "upkeep":
                 sys.exit(bool(upkeep()))
-            elif failures := back_up_all(settings().places):
+            elif failures := back_up_all(settings().places, 0 if given.shared else LATE_S):
                 print("; ".join(failures.values()))
                 start_upkeep()
                 sys.exit(len(failures) == len(settings().places))

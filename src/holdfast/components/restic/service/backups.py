@@ -11,25 +11,32 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import HOUR_S, WEEK_S, is_due
 
-from .progress import ROOT, is_known, progress, record
+from .progress import ROOT, is_known, known_since, progress, record
 from .repair import repair
-from .repository import LONG_LOCK_WAIT, Snapshot, exists, listings, prepare, restic
+from .repository import LONG_LOCK_WAIT, LockedError, Snapshot, exists, listings, prepare, restic, snapshots
 from .retention import expire
 from .room import refusal
-from .settings import Repository, settings
+from .settings import Application, Repository, settings
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
 # The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
+# After the host's name in a snapshot of shared folders alone; and when such a one is due.
+STANDING_IN, LATE_S = " (shared)", 1.5 * HOUR_S
 # FOLDER… -- COMMAND…: else an application could have root save another one's files for it, by a link in their path.
 FOLLOW_NO_LINK = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
 )
 
 
-def back_up(names: Sequence[str], repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
-    """Back up the files of applications; return the failures, by repository. ``wait``: for somebody else's lock."""
+def back_up(
+    names: Sequence[str], repositories: Sequence[Repository], *tags: str, wait: str, late_s: float | None = None
+) -> dict[str, str]:
+    """Back up the files of applications; return the failures, by repository.
+
+    ``wait``: for somebody else's lock. ``late_s``: also shared folders whose own host has made no backup for so long.
+    """
     failures = dict[str, str]()
     for repository in repositories:
         try:
@@ -39,21 +46,37 @@ def back_up(names: Sequence[str], repositories: Sequence[Repository], *tags: str
             continue
         # An application that spoils its own backup spoils no other one.
         for name in names:
+            own, host = settings().applications[name], settings().host
             try:
-                back_up_one(name, repository, wait, tags)
+                back_up_one(own, host, repository, wait, (name, *tags))
+                if own.standby and late_s is not None and is_late(name, snapshots(repository), late_s):
+                    shared = Application(own.standby, own.user, own.standby)
+                    back_up_one(shared, host + STANDING_IN, repository, wait, (name,))
             except Failed as error:
                 failures.setdefault(repository.place, str(error))
+                if isinstance(error, LockedError):
+                    break
     return failures
 
 
-def back_up_one(name: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
+def back_up_one(own: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
     """Back up the folders that an application has by now. Raises Failed."""
-    own = settings().applications[name]
     if there := [each for each in own.folders if Path(each).is_dir()]:
         writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
         by = ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
-        words = ("--quiet", "--host", settings().host, "--tag", ",".join((name, *tags)), *there)
-        restic(repository, wait, "backup", *words, by=by)
+        restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", ",".join(tags), *there, by=by)
+
+
+def is_late(name: str, found: Sequence[Snapshot], late_s: float) -> bool:
+    """Tell whether the host that backs up an application's shared folders has not done so for so long.
+
+    It must have done so since this host was set up: after the loss of all servers, the folders are empty or half
+    restored until then.
+    """
+    shared = set(settings().applications[name].standby)
+    regular = (each for each in found if not each.undo and not each.host.endswith(STANDING_IN))
+    newest = max((each.ended for each in regular if shared.intersection(each.paths)), default=0)
+    return known_since(name) <= newest <= time.time() - late_s
 
 
 def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
@@ -66,10 +89,11 @@ def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[
     }
 
 
-def back_up_all(repositories: Sequence[Repository]) -> dict[str, str]:
+def back_up_all(repositories: Sequence[Repository], late_s: float = LATE_S) -> dict[str, str]:
     """Back up all applications of this host, and record the outcome. Returns the failures, by repository."""
     begun = time.time()
-    failures = back_up(list(filter(is_known, settings().applications)), repositories, wait=LONG_LOCK_WAIT)
+    names = list(filter(is_known, settings().applications))
+    failures = back_up(names, repositories, wait=LONG_LOCK_WAIT, late_s=late_s)
     made = {each.place: begun for each in repositories if each.place not in failures}
     record(at=begun, newest=progress().newest | made, wrong=failures)
     for listing in listings([each for each in repositories if each.place in made and settings().applications][:1]):

@@ -23,11 +23,11 @@ INDEXED = ("index", LARGE)
 NAME = re.compile("[0-9a-f]{64}")
 
 
-def repair() -> None:
-    """Put aside what is damaged in the repository kept here, and remove locks of dead processes."""
+def repair(folder: str = "") -> None:
+    """Put aside what is damaged in the repositories kept here, or in one; and remove locks of dead processes."""
     for repository in (*settings().places, *settings().stores):
         root = Path(repository.repository)
-        if repository.here and root.is_dir() and any(root.iterdir()):
+        if repository.here and folder in ("", repository.repository) and root.is_dir() and any(root.iterdir()):
             try:
                 repair_one(repository, root)
             except Failed as error:

@@ -40,11 +40,15 @@ class Repository:
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """The folders that are backed up, the user who owns them, and those of them that all hosts share."""
+    """The folders that are backed up, the user who owns them, and those of them that all hosts share.
+
+    ``standby``: shared folders that another host backs up, and this one only while that one does not.
+    """
 
     folders: tuple[str, ...]
     user: str
     shared: tuple[str, ...] = ()
+    standby: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
