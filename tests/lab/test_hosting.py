@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
 from lab.hosting import CHILDREN, WIKI, ask, hosted, order, sql, upload
+from lab.room import disks_filled
 from lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -186,6 +188,45 @@ def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
     saved = site.inside("b", *restic, "ls", "--host=a", "--tag=app", "latest")
     assert ("/var/lib/app/scratch" in saved, "of-the-wiki" in saved) == (True, False)
     site.holdfast("backup", "run", "-y", timeout_s=600)
+
+
+def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_path: Path) -> None:
+    upload(site, "newest", SECRET)
+    (tmp_path / "moved").write_bytes(bytes(30_000_000))
+    words = ("import", "--app", "app", "--files", str(tmp_path), "--into", "uploads", "--replace", "-y")
+    with disks_filled(site, UPLOADS_REFUSED_PERCENT - 0.1):
+        assert "nothing was changed. Make room" in site.holdfast(*words, expect=1).stderr
+    said = site.holdfast(*words, timeout_s=600).stderr
+    assert ask(site, "/uploads/newest").body != SECRET
+    site.holdfast(*said.partition("in the backups: holdfast ")[2].split()[:5], "-y", timeout_s=600)
+    assert ask(site, "/uploads/newest").body == SECRET
+
+
+def test_shared_files_are_backed_up_while_the_first_host_is_down(site: LabCluster) -> None:
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+    upload(site, "meanwhile", SECRET)
+    site.lab.power_off("a")
+    try:
+        seconds_until(lambda: ask(site, "/uploads/meanwhile", timeout_s=10).body == SECRET)
+        site.holdfast("backup", "run", "--without", "a", "-y", timeout_s=600)
+        moment = datetime.now(UTC).isoformat()
+        site.inside("b", "rm", "/var/lib/app/uploads/meanwhile")
+    finally:
+        site.lab.power_on("a")
+    site.ready(300)
+    site.holdfast("restore", "--layer", "app", "--missing", "--to", moment, "-y", timeout_s=600)
+    assert ask(site, "/uploads/meanwhile").body == SECRET
+
+
+def test_a_member_of_the_shared_folder_makes_no_volume_of_other_folders(site: LabCluster) -> None:
+    def create(folder: str) -> str:
+        return site.inside("a", "sh", "-c", f"gluster volume create x b:{folder} force 2>&1", check=False)
+
+    for folder in ("/etc/cron.d", "/root", "/run/systemd/system", "/var/lib/mysql", "/var/lib/glusterd/hooks"):
+        assert "failed" in create(folder), folder
+    assert "success" in create("/var/lib/files/x")
+    site.inside("a", "gluster", "--mode=script", "volume", "delete", "x")
+    site.inside("b", "rm", "-r", "/var/lib/files/x")
 
 
 def test_a_restore_runs_no_hidden_statement_and_takes_a_large_one(site: LabCluster) -> None:

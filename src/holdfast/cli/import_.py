@@ -6,11 +6,13 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from holdfast.cli.changes import show_and_perform
 from holdfast.cli.common import (
     CLUSTER_FILE,
     AppOption,
@@ -19,6 +21,7 @@ from holdfast.cli.common import (
     authority_file,
     cluster_of,
     open_design,
+    without_standby,
 )
 from holdfast.cli.measurements import move_of, records
 from holdfast.cli.progress import Progress
@@ -28,11 +31,12 @@ from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import OldUploads, Size, UploadFolder, examine, look, packed, send, upload_folders
+from holdfast.moving.uploads import OldUploads, Size, UploadFolder, examine, look, packed, room_bytes, send, upload_folders
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
+from holdfast.runner.operation import back_up
 from holdfast.runner.runs import RESULTS, recorded
 from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
@@ -111,14 +115,23 @@ def import_(
         typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
         return
     cluster = cluster_of(file, design)
-    asyncio.run(_look(cluster, data, found, replace))
+    deletes_files = asyncio.run(_look(cluster, data, found, replace))
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
+    if deletes_files and design.spec.of_kind("backup"):
+        _back_up_files(without_standby(cluster), layer)
     with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
         arrived = asyncio.run(_bring(cluster, data, found, replace))
         _tell(data, found, arrived)
         parts = zip(("dump", "files"), sizes, (arrived.dump_s, arrived.files_s), strict=True)
         timed = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
         run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timed})
+
+
+def _back_up_files(cluster: Cluster, layer: str) -> None:
+    """The hourly backup lacks the newest files. (A database's log is archived all the time.) Raises RunError."""
+    show_and_perform(cluster, back_up(cluster.design, datetime.now(UTC), cluster.without, only_files=True), yes=True)
+    moment = datetime.now(UTC).isoformat(timespec="seconds")
+    say(f"the present files are in the backups: holdfast restore --layer {layer} --to {moment}")
 
 
 def _read(dump: Path, database: Database) -> Data:
@@ -166,9 +179,12 @@ async def _session(cluster: Cluster, fleet: Fleet, database: Database) -> AsyncI
         await session.close()
 
 
-async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> None:
-    """Say what will be replaced. Raises UsageError when something is there, and nobody said that it may go."""
-    there = []
+async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> bool:
+    """Say what will be replaced, and return whether files are among it.
+
+    Raises UsageError when something is there and nobody said that it may go, RunError when the files do not fit.
+    """
+    there, sizes = [], dict[UploadFolder, Size]()
     async with cluster.undisturbed(COMMAND) as fleet:
         if data:
             async with _session(cluster, fleet, data.database) as session:
@@ -176,13 +192,27 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
             if tables:
                 which = f"{counted(len(tables), 'table')} of {data.database.layer} ({listed(tables)})"
                 there.append(f"database {data.database.name} has {which}")
-        for place, size in (await look(fleet, files.places)).items() if files else ():
-            if size.files:
-                there.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
+        if files:
+            sizes = await look(fleet, files.places)
+            for place in sizes:
+                _require_room(place, files.old.size.size_bytes, await room_bytes(fleet, place))
+    for place, size in sizes.items():
+        if size.files:
+            there.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
     if there and not replace:
         raise UsageError("\n".join((*there, "nothing was changed; --replace overwrites all of this")))
     for each in there:
         say(f"{each}: they will be deleted")
+    return any(size.files for size in sizes.values())
+
+
+def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
+    if needed_bytes > left_bytes:
+        where = f"folder {place.folder} on {place.member.host}"
+        raise RunError(
+            f"the files have {needed_bytes / 1e6:,.0f} MB, and {where} has room for {left_bytes / 1e6:,.0f} MB beside "
+            "its present ones; nothing was changed. Make room on that disk, or get a larger one"
+        )
 
 
 async def _bring(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> Arrived:

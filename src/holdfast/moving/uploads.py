@@ -39,6 +39,8 @@ _LOOK = f"""{_FOLDER}ls -d ".import-$2-"* 2>/dev/null | head -n 1 || true
 mkdir ".import-$2-$3"
 echo
 {_COUNT}"""
+# What the files may take (KiB): the databases need the last twentieth of the disk.
+_ROOM = f"""{_FOLDER}df -Pk . | awk 'END {{ printf "%.0f", $4 - $2 / 20 }}'\n"""
 _CLEAN = f'{_FOLDER}rm -rf ".import-$2-"*\n'
 # The new files take their place when all are there: what is in a folder of the same disk moves at once. The old
 # ones are deleted only after that.
@@ -242,6 +244,11 @@ async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFol
         for place in found:
             await _run(fleet, place, place.run(_CLEAN, mark))
     return found
+
+
+async def room_bytes(fleet: Fleet, place: UploadFolder) -> int:
+    """Return how much an import may put beside the files that are there. Raises WireError."""
+    return max(0, 1024 * int(await _run(fleet, place, place.run(_ROOM))))
 
 
 async def send(wire: Wire, place: UploadFolder, archive: AsyncIterator[bytes]) -> Size:

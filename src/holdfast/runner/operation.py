@@ -89,7 +89,7 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
     return Operation(" ".join(("switchover", "--layer", context.layer.name, *target)), steps)
 
 
-def back_up(design: Design, asked: datetime, without: frozenset[str]) -> Operation:
+def back_up(design: Design, asked: datetime, without: frozenset[str], only_files: bool = False) -> Operation:
     """Return how a backup is made now in every repository, but for hosts left out on purpose.
 
     Raises RunError when there is none.
@@ -97,7 +97,7 @@ def back_up(design: Design, asked: datetime, without: frozenset[str]) -> Operati
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
         contexts = tuple(design.contexts[each] for each in design.of(name) if each.host not in without)
-        if engine.backups.back_up:
+        if engine.backups.back_up and (engine.backups.restore_files or not only_files):
             steps += engine.backups.back_up(contexts, asked)
     if not steps:
         raise RunError(NO_BACKUPS)
