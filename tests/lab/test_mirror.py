@@ -116,6 +116,9 @@ def test_what_only_a_lost_site_had_is_put_aside_when_it_returns(sites: LabCluste
     assert listing(sites, "a") == listing(sites, "z")
     assert as_app(sites, "z", "cat new") == "2\n"
     assert "last" in replaced(sites, "a")
+    assert "copy back what you need" in json.dumps(sites.status())
+    sites.inside("a", "sh", "-c", f"rm -r {ROOT}/.replaced/lost-*")
+    assert "copy back what you need" not in json.dumps(sites.status())
 
 
 def test_the_standby_keeps_its_files_when_the_site_in_charge_has_lost_them(sites: LabCluster) -> None:

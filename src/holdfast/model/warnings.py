@@ -49,6 +49,7 @@ class Code(Enum):
 
     STANDBY_SITE_NOT_READY = "the standby site is silent, lagging or not replicating"
     MIRROR_FAILING = "files are not being mirrored to the standby site"
+    FILES_OF_LOST_SITE = "a site that was given up had files that never reached the other one; they were put aside"
 
     NO_BACKUP_YET = "the first backup has not finished"
     BACKUP_FAILED = "the last attempt to make a backup failed"

@@ -124,6 +124,9 @@ def _loss(near: Readings, far: Readings, to: str, other: str) -> str:
         for layer in known
         if layer in here and layer in there
     ]
+    awaited = {layer for each in near.values() for layer in each.facts[site_state.AWAITED].split(", ") if layer}
+    never = sorted(awaited - known.keys()) if in_charge(near) != to else []
+    lacks += [f"{to} does not report a complete copy of {layer}: much of it may be missing. " for layer in never]
     return "".join(has + lacks) + (
         f"Data that only {other} has is lost. If {other} still runs but neither {to} nor this computer reaches it, "
         "both sites will write: make sure that it is off"

@@ -1,13 +1,18 @@
-"""Whether both services run, and why the last copy failed."""
+"""Whether both services run, why the last copy failed, and whether files of a lost site wait for somebody."""
 
 from holdfast.components.rsync.build import MIRROR, SERVER
-from holdfast.components.rsync.readings import read_mirror
+from holdfast.components.rsync.readings import KEPT, read_mirror
 from holdfast.model.component import Context
+from holdfast.model.folders import mounted
 from holdfast.model.probes import Probe
 from holdfast.model.site_state import REPORTS
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """How far the files are behind is part of the site's own reading."""
-    script = f"systemctl is-active {SERVER} {MIRROR}; cat {REPORTS}/{context.layer.name}/failure 2>/dev/null; true"
+    layer = context.layer.name
+    script = (
+        f"systemctl is-active {SERVER} {MIRROR}; grep -s . {REPORTS}/{layer}/failure; "
+        f"find {mounted(layer)}/.replaced/lost-* -type f -printf '{KEPT}%H\\n' -quit 2>/dev/null; true"
+    )
     return (Probe("mirror", ("sh", "-c", script), read_mirror, units=(SERVER, MIRROR)),)

@@ -69,7 +69,7 @@ def take(step: Step, sources: Mapping[str, Report], settings: Settings, state: S
                 "the other site has another folder, perhaps an empty one: these files stay as they are. "
                 f"To replace them with the other site's, remove {settings.root}/{STATE} here"
             )
-        copy(settings, host, same_term)
+        copy(settings, host, same_term, term.number if term.lost and state.opened and not state.until else 0)
         state = replace(state, origin=origin_of(source))
     if step is Step.COPY:
         return replace(state, follows=True, until=begun)

@@ -16,7 +16,7 @@ from holdfast.host.waiting import FOREVER
 
 # nogroup. It may pass through a closed folder, and no application is in it.
 GROUP = 65534
-REPLACED, RETENTION_S = Path(".replaced"), 7 * 86400
+REPLACED, LOST, RETENTION_S = Path(".replaced"), "lost-", 7 * 86400
 # rsync's exit code when a file was deleted while it ran.
 VANISHED = 24
 TICK_S = 0.5
@@ -36,15 +36,17 @@ class Settings:
     tls: str
 
 
-def copy(settings: Settings, source: str, meanwhile: Callable[[], object]) -> None:
+def copy(settings: Settings, source: str, meanwhile: Callable[[], object], lost_term: int = 0) -> None:
     """Make every folder equal to that on a host of the other site. Raises Failed, OSError.
 
-    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising.
+    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising. ``lost_term``: that in which this site was
+    given up, if it may have files that the other one never got. Those are kept until somebody deletes them.
     """
     way = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
     _prune_replaced()
+    aside = REPLACED / (f"{LOST}{lost_term}" if lost_term else _hour(time.time()))
     for name, owner in settings.owners.items():
         argv = (
             *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
@@ -52,7 +54,7 @@ def copy(settings: Settings, source: str, meanwhile: Callable[[], object]) -> No
             "--modify-window=-1",
             # Root reads the key, but writes nothing among an application's links.
             f"--copy-as={owner}:{GROUP}",
-            *("--delete-delay", "--backup", f"--backup-dir={settings.root}/{_for_replaced(name, owner)}"),
+            *("--delete-delay", "--backup", f"--backup-dir={settings.root}/{_own_folder(aside / name, owner)}"),
             *(f"rsync://{source}/{name}/", f"{settings.root}/{name}/"),
         )
         _run(argv, os.environ | {"RSYNC_CONNECT_PROG": way}, meanwhile)
@@ -77,16 +79,15 @@ def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Calla
         )
 
 
-def _for_replaced(name: str, owner: int) -> Path:
-    """Return where the files go that this hour's copies delete or overwrite. Only root writes above it."""
-    folder = REPLACED / _hour(time.time()) / name
+def _own_folder(folder: Path, owner: int) -> Path:
+    """Make and return a folder for the files that a copy deletes or overwrites. Only root writes above it."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     os.chown(folder, owner, GROUP, follow_symlinks=False)
     return folder
 
 
 def _prune_replaced() -> None:
-    for folder in REPLACED.glob("*"):
+    for folder in REPLACED.glob("[0-9]*"):
         if folder.name < _hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
 
