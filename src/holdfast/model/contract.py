@@ -104,12 +104,14 @@ class Releases:
       its files; None when it is one as it is.
     - ``prepared``: how the application's data tell which releases they fit.
     - ``command``: how a command is run as a member itself would run it.
+    - ``weaknesses``: those that the names of that directory's files show.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""
     recipe: Callable[[Layer, Callable[[str], str]], Recipe | None] = lambda _layer, _read: None
     prepared: Callable[[Context], Prepared | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
+    weaknesses: Callable[[Layer, Iterable[str]], Iterable[Finding]] = lambda _layer, _names: ()
 
 
 @dataclass(frozen=True, slots=True)
