@@ -1,5 +1,6 @@
 """From a folder of code to a running application: built once, migrated once, live on every server."""
 
+import re
 import shutil
 import subprocess
 import time
@@ -83,6 +84,15 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
     refused = roomy.holdfast("release", example, "-y", expect=1).stderr
     assert ": no such column\n" in refused
     assert f"{words} still" in visit(roomy, *post)
+
+
+def test_the_run_lines_of_a_containerfile_are_not_root_on_the_server(roomy: LabCluster) -> None:
+    deploy(roomy, "container", "poll")
+    with (roomy.folder / "container" / "Containerfile").open("a") as file:
+        file.write("USER root\nRUN cat /proc/self/uid_map && false\n")
+    said = roomy.holdfast("release", "container", "-y", expect=1).stderr
+    (outside,) = re.findall(r"^ +0 +(\d+) +\d+$", said, re.MULTILINE)
+    assert int(outside) > 65535
 
 
 def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: Measured) -> None:

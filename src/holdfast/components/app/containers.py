@@ -23,6 +23,8 @@ IMAGE_CHECK = "holdfast-image-check.service"
 ARCHIVES = (".tar", ".tar.gz", ".tgz")
 CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _NAME = "holdfast/built"
+# On an ID-mapped mount, root has no number, and COPY of a folder fails with EOVERFLOW.
+_NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
 _LOADED = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
@@ -55,8 +57,10 @@ def _get(layer: Layer) -> str:
         return f"podman pull --quiet {image} && podman tag {image} {_NAME}"
     if options.image.endswith(ARCHIVES):
         return f'podman tag "$(podman load --quiet --input={image} | {_LOADED} | head -n 1)" {_NAME}'
+    # Its RUN lines get the users of the application's containers: root may connect to everything on this host.
+    users = " ".join(f"--userns-{kind}-map=0:{ids_of(layer)[0]}:{IDS}" for kind in ("uid", "gid"))
     # Without a registry the last known base is good enough.
-    return f"podman build --network=host --pull=newer --tag={_NAME} --file={image} ."
+    return f"{_NO_IDMAP} podman build --network=host {users} --pull=newer --tag={_NAME} --file={image} ."
 
 
 def image_check() -> File:
