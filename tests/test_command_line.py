@@ -124,6 +124,23 @@ def test_a_vault_that_cannot_be_read_is_one_sentence(desk: Desk) -> None:
     assert (code, said.count("\n"), "vault.json cannot be read" in said) == (Exit.ERROR, 1, True)
 
 
+def test_check_names_archives_that_a_php_site_would_serve(desk: Desk) -> None:
+    (desk.folder / "php.yaml").write_text(
+        "name: x\nhosts: {a: 10.77.0.11}\nlayers:\n  app: {source: site, php: public}\n"
+    )
+
+    def checked_with(*names: str) -> str:
+        for path in (desk.folder / "site" / name for name in names):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.touch()
+        return desk.holdfast("check", "-f", "php.yaml", "-o", "json")[1]
+
+    assert "download" not in checked_with(
+        "public/index.php", "old.zip", "public/fonts/a.zip", "public/.old/backup.zip"
+    )
+    assert "download 'backups/may.zip' and 1 more" in checked_with("public/site.tar.gz", "public/backups/may.zip")
+
+
 # Streams
 
 

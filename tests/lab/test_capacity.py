@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
 from lab.cluster import LabCluster
 from lab.measurements import Measured
@@ -55,9 +54,7 @@ def slow_statement(cluster: LabCluster, slowly: str) -> Iterator[str]:
 def tired_disk(cluster: LabCluster) -> Iterator[str]:
     """The disk of the database's leader takes few writes, less than drills allow it."""
     host, lab = cluster.leader("postgres"), cluster.lab.plan.name
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(slow_disk, "WRITES_PER_S", WRITES_PER_S)
-        slow_disk.slow(lab, host, ROTATING_WRITES_PER_S)
+    slow_disk.slow(lab, host, WRITES_PER_S)
     try:
         yield f"the disk of {host}"
     finally:

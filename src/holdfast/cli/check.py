@@ -1,16 +1,21 @@
 """The verb that checks a cluster file."""
 
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit, say, show
-from holdfast.design.design import plain
+from holdfast.design.design import Design, plain
+from holdfast.design.errors import SourceError
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
-from holdfast.design.load import explain, weaknesses
+from holdfast.design.load import explain, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
+from holdfast.model.spec import Finding
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
 from holdfast.views.text import counted
@@ -27,7 +32,7 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    found = (*weaknesses(file, spec), *site_findings(design))
+    found = (*weaknesses(file, spec), *site_findings(design), *_in_sources(file, design))
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -54,3 +59,12 @@ def check(
         say('unattended-upgrades is off on these servers: run holdfast patch, or add patch: {every: "Sun 03:00"}')
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
+
+
+def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
+    spec = design.spec
+    for name, source in spec.sources.items():
+        weaknesses_of = design.components[design.serving(name)].releases.weaknesses
+        # Once there is a release, the folder need not be on this computer.
+        with suppress(SourceError):
+            yield from weaknesses_of(spec.layers[name], (each[0] for each in tree_of(file, spec, source)))

@@ -31,7 +31,17 @@ from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
 from holdfast.moving.source import InputFile
-from holdfast.moving.uploads import OldUploads, Size, UploadFolder, examine, look, packed, room_bytes, send, upload_folders
+from holdfast.moving.uploads import (
+    OldUploads,
+    Size,
+    UploadFolder,
+    examine,
+    look,
+    packed,
+    room_bytes,
+    send,
+    upload_folders,
+)
 from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -210,8 +220,8 @@ def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> No
     if needed_bytes > left_bytes:
         where = f"folder {place.folder} on {place.member.host}"
         raise RunError(
-            f"the files have {needed_bytes / 1e6:,.0f} MB, and {where} has room for {left_bytes / 1e6:,.0f} MB beside "
-            "its present ones; nothing was changed. Make room on that disk, or get a larger one"
+            f"the files have {needed_bytes / 1e6:,.0f} MB, and {where} has room for {left_bytes / 1e6:,.0f} MB "
+            "beside its present ones; nothing was changed. Make room on that disk, or get a larger one"
         )
 
 

@@ -51,7 +51,11 @@ address=$1
 shift
 openssl s_client -connect "$address" "$@" < /dev/null 2> /dev/null | openssl x509 -noout -checkend 0 -enddate
 """
-_FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = "holdfast-drill-flood.service", "/run/holdfast-flood", "/var/lib/holdfast-ballast"
+_FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = (
+    "holdfast-drill-flood.service",
+    "/run/holdfast-flood",
+    "/var/lib/holdfast-ballast",
+)
 _ADD_BALLAST = """
 set -eu
 length=$(df -B1 --output=used,avail /var/lib | awk -v to="$2" 'END { printf "%.0f", ($1 + $2) * to / 100 - $1 }')

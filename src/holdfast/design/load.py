@@ -93,15 +93,7 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, those of the files that it names included."""
     named = (each for each in _named_files(path, spec, components) if isinstance(each, Finding))
-    return (*spec_weaknesses(spec, components), *named, *_in_sources(path, spec, components))
-
-
-def _in_sources(path: Path, spec: Spec, components: Components) -> Iterator[Finding]:
-    for name, source in spec.sources.items():
-        layer, known = spec.layers[name], registry() if components is None else components
-        # With a release, the folder need not be on this computer.
-        with suppress(SourceError):
-            yield from known[layer.engine].releases.weaknesses(layer, (each[0] for each in tree_of(path, spec, source)))
+    return (*spec_weaknesses(spec, components), *named)
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:

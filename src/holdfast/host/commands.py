@@ -225,13 +225,11 @@ def _reaped(process: "subprocess.Popen[bytes]") -> Iterator[None]:
 
 
 def _kill(process: "subprocess.Popen[bytes]") -> None:
-    """A command gets no group of its own by default: whoever kills our group must reach it too."""
-    kill_family(process.pid)
+    """Kill a command, its descendants, and its process group if it leads one.
 
-
-def kill_family(head: int) -> None:
-    """Kill a process, its descendants, and its process group if it leads one."""
-    for pid in (*_family(head), -head):
+    It gets no group of its own by default: whoever kills our group must reach it too.
+    """
+    for pid in (*_family(process.pid), -process.pid):
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 

@@ -8,7 +8,19 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.lab import disk, freezer, image, machine, memory, network, owner, partitions, power, slow_disk, slow_link
+from holdfast.lab import (
+    disk,
+    freezer,
+    image,
+    machine,
+    memory,
+    network,
+    owner,
+    partitions,
+    power,
+    slow_disk,
+    slow_link,
+)
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
 from holdfast.lab.processes import Processes, running

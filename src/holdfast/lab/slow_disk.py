@@ -1,7 +1,7 @@
 """Disks of machines made slow and quick again: `python -m holdfast.lab.slow_disk VERB LAB HOST`.
 
-``slow`` (then the writes a second), ``free``, or ``show``, which prints the limit in force (0 for none) and how long a
-small write took until it was on the disk (s). ``hang`` lets no write through; ``hangs`` prints "yes" while that holds.
+``slow`` (then the writes a second), ``free``, or ``show``, which prints the limit in force (0 for none) and how long
+a small write took until it was on the disk (s). ``hang`` lets no write through; ``hangs`` prints "yes" meanwhile.
 
 The limit is the block layer's, for the loop device as a whole and whoever writes: one of the machine's own control
 group would let pass what the file system's journal writes, and that is what a sync waits for.

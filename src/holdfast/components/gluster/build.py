@@ -41,7 +41,7 @@ MODULES = (
 PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 # On the server's own disk.
 BRICKS = "/var/lib/files"
-VOLUMES = "/var/lib/glusterd/vols"
+VOLUMES, RUN = "/var/lib/glusterd/vols", "/run/gluster"
 # The engine runs them on every server: one before the volume gets a new brick, one some seconds after.
 HOOKS = "/var/lib/glusterd/hooks/1/add-brick"
 PURPOSE = SharedFolderTerms.kind
@@ -144,9 +144,12 @@ def _facts(context: Context) -> str:
 def _server() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
     yield Package("iproute2")
-    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT)
+    yield Directory(BRICKS)
+    settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
-    drop_in = render(__package__, "glusterd.service.j2", program=PROGRAM, copy_port=BRICK_PORT)
+    drop_in = render(
+        __package__, "glusterd.service.j2", program=PROGRAM, copy_port=BRICK_PORT, run=RUN, bricks=BRICKS
+    )
     yield systemd_drop_in(SERVER, drop_in)
     for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)

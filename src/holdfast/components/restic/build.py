@@ -147,7 +147,12 @@ def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
         "places": _places(context, FILES),
         "stores": [each | {"is_store": True} for each in _places(context, DATABASES) if DATABASES in own],
         "applications": {
-            each.application: {"folders": each.folders, "user": each.user, "shared": each.shared, "standby": each.standby}
+            each.application: {
+                "folders": each.folders,
+                "user": each.user,
+                "shared": each.shared,
+                "standby": each.standby,
+            }
             for each in applications
         },
     }

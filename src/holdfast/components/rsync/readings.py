@@ -16,5 +16,7 @@ def read_mirror(output: Output) -> Reading:
         return Reading(State.DOWN, reason=f"its server is {server}, and its mirror {mirror}")
     failures = [f"mirroring fails: {each}" for each in rest if not each.startswith(KEPT)]
     advice = "has files that the other site lacks or has changed: copy back what you need, then delete that folder"
-    kept = ((Code.FILES_OF_LOST_SITE, f"{each.removeprefix(KEPT)} {advice}") for each in rest if each.startswith(KEPT))
+    kept = (
+        (Code.FILES_OF_LOST_SITE, f"{each.removeprefix(KEPT)} {advice}") for each in rest if each.startswith(KEPT)
+    )
     return Reading(State.OK, warnings=by_code((*((Code.MIRROR_FAILING, each) for each in failures[:1]), *kept)))
