@@ -121,7 +121,7 @@ def test_an_image_is_built_fetched_or_taken_from_a_file(tmp_path: Path) -> None:
         return found.finish[:-2]
 
     (build,) = commands("source: site, image: Containerfile")
-    assert build.startswith("podman build ")
+    assert "podman build --network=host --userns-uid-map=0:" in build
     (load,) = commands("source: site, image: site.tar")
     assert "podman load --quiet --input=site.tar" in load
     login, pull = commands("image: 'registry.example.org/me/shop:1.4', registry: me@registry.example.org")

@@ -75,7 +75,12 @@ def test_a_shared_folder_is_saved_by_one_host_and_all_others_by_each(design: Des
     }
     assert saved == {"b": (own, "/srv/files/uploads/app"), "d": (own,)}
     alone = make_design(spec(TEXT.replace(", keys", "")))
-    assert [each.host for each in alone.of("restic")] == ["a", "b"]
+    kept = {each.host: alone.contexts[each].bound(KeptFilesTerms) for each in alone.of("restic")}
+    uploads = ("/srv/files/uploads/app",)
+    found = {
+        host: [(each.offer.terms.folders, each.offer.terms.standby) for each in own] for host, own in kept.items()
+    }
+    assert found == {"a": [], "b": [(uploads, ())], "d": [((), uploads)]}
 
 
 def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
