@@ -2,7 +2,6 @@
 
 import os
 import signal
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,8 +9,10 @@ import pytest
 
 from holdfast.components.restic.service import progress, repository, restoring, settings
 from holdfast.components.restic.service.backups import back_up, back_up_all
+from holdfast.components.restic.service.retention import expired_files
 from holdfast.host import records
 from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DAY_S
 from test_all_lost import WITH_RESTIC, read, write
 
 pytestmark = pytest.mark.slow
@@ -92,14 +93,29 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
 
     records.write(settings.SETTINGS, second)
     progress.mark("app")
-    assert hosts_after_a_backup(0) == ["a"], "a new server may see a folder that is only half restored"
-    os.utime(progress.KNOWN / "app", (0, time.time() - 3600))
-    assert hosts_after_a_backup(600) == ["a"]
-    assert hosts_after_a_backup(0) == ["a", "b (shared)"]
-    write(uploads)
+    assert "only the first host" in back_up_all(second.places, 0)["b"]
+    records.write(settings.SETTINGS, first)
+    assert back_up_all(first.places) == {}
+    records.write(settings.SETTINGS, second)
+    (uploads / "later").write_text("3")
+    assert hosts_after_a_backup(600) == ["a", "a"]
+    assert hosts_after_a_backup(0) == ["a", "a", "b (shared)"]
+    # A new volume: whatever is in it, it has not been restored yet.
+    uploads.rename(uploads.with_name("lost"))
+    uploads.mkdir()
+    assert hosts_after_a_backup(0.001) == ["a", "a", "b (shared)"]
     records.write(settings.SETTINGS, first)
     restoring.restore("app", "latest", missing=False)
-    assert read(uploads) == {"new": "2"}
+    assert read(uploads) == {"new": "2", "later": "3"}
+
+
+def test_the_backups_of_a_host_that_stood_in_expire_behind_those_of_the_first_one() -> None:
+    def made(host: str, day: int, *paths: str) -> repository.Snapshot:
+        return repository.Snapshot(f"{host} {day}", host, day * DAY_S, day * DAY_S, paths, application="app")
+
+    found = [made("a", 1, "/own", "/shared"), made("b (shared)", 2, "/shared"), made("b", 20, "/own")]
+    assert expired_files(found, 7 * DAY_S) == []
+    assert expired_files([*found, made("a", 20, "/own", "/shared")], 7 * DAY_S) == ["a 1", "b (shared) 2"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as a folder's owner")

@@ -222,7 +222,14 @@ def test_a_member_of_the_shared_folder_makes_no_volume_of_other_folders(site: La
     def create(folder: str) -> str:
         return site.inside("a", "sh", "-c", f"gluster volume create x b:{folder} force 2>&1", check=False)
 
-    for folder in ("/etc/cron.d", "/root", "/run/systemd/system", "/var/lib/mysql", "/var/lib/glusterd/hooks"):
+    for folder in (
+        "/dev/shm/x",
+        "/etc/cron.d",
+        "/root",
+        "/run/systemd/system",
+        "/var/lib/mysql",
+        "/var/lib/glusterd/hooks",
+    ):
         assert "failed" in create(folder), folder
     assert "success" in create("/var/lib/files/x")
     site.inside("a", "gluster", "--mode=script", "volume", "delete", "x")

@@ -66,5 +66,5 @@ def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
     for name, source in spec.sources.items():
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses
         # Once there is a release, the folder need not be on this computer.
-        with suppress(SourceError):
+        with suppress(SourceError, OSError):
             yield from weaknesses_of(spec.layers[name], (each[0] for each in tree_of(file, spec, source)))

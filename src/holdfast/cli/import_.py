@@ -46,7 +46,7 @@ from holdfast.runner import authority
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
-from holdfast.runner.operation import back_up
+from holdfast.runner.operation import Operation, back_up
 from holdfast.runner.runs import RESULTS, recorded
 from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
@@ -125,12 +125,14 @@ def import_(
         typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
         return
     cluster = cluster_of(file, design)
-    deletes_files = asyncio.run(_look(cluster, data, found, replace))
+    asyncio.run(_look(cluster, data, found, replace))
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
-    if deletes_files and design.spec.of_kind("backup"):
-        _back_up_files(without_standby(cluster), layer)
     with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
-        arrived = asyncio.run(_bring(cluster, data, found, replace))
+        arrived = asyncio.run(_bring_data(cluster, data, replace)) if data else Arrived()
+        if found:
+            if replace and design.spec.of_kind("backup"):
+                _back_up_files(without_standby(cluster), layer)
+            asyncio.run(_bring_files(cluster, found, arrived))
         _tell(data, found, arrived)
         parts = zip(("dump", "files"), sizes, (arrived.dump_s, arrived.files_s), strict=True)
         timed = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
@@ -139,7 +141,10 @@ def import_(
 
 def _back_up_files(cluster: Cluster, layer: str) -> None:
     """The hourly backup lacks the newest files. (A database's log is archived all the time.) Raises RunError."""
-    show_and_perform(cluster, back_up(cluster.design, datetime.now(UTC), cluster.without, only_files=True), yes=True)
+    spec = cluster.design.spec
+    others = cluster.without | {each.name for each in spec.hosts if each.name not in spec.layers[layer].hosts}
+    steps = back_up(cluster.design, datetime.now(UTC), others, only_files=True).steps
+    show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
     say(f"the present files are in the backups: holdfast restore --layer {layer} --to {moment}")
 
@@ -189,8 +194,8 @@ async def _session(cluster: Cluster, fleet: Fleet, database: Database) -> AsyncI
         await session.close()
 
 
-async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> bool:
-    """Say what will be replaced, and return whether files are among it.
+async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> None:
+    """Say what will be replaced.
 
     Raises UsageError when something is there and nobody said that it may go, RunError when the files do not fit.
     """
@@ -213,7 +218,6 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
         raise UsageError("\n".join((*there, "nothing was changed; --replace overwrites all of this")))
     for each in there:
         say(f"{each}: they will be deleted")
-    return any(size.files for size in sizes.values())
 
 
 def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
@@ -225,25 +229,24 @@ def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> No
         )
 
 
-async def _bring(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> Arrived:
-    arrived = Arrived()
+async def _bring_data(cluster: Cluster, data: Data, replace: bool) -> Arrived:
     async with cluster.undisturbed(COMMAND) as fleet:
-        if data:
-            begun_s = time.monotonic()
-            arrived.refused = await _load(cluster, fleet, data, replace)
-            say("counting the rows")
-            async with _session(cluster, fleet, data.database) as session:
-                arrived.rows = await counts(session, data.database, data.contents)
-            arrived.dump_s = data.read_s + time.monotonic() - begun_s
-        if files:
-            begun_s = time.monotonic()
-            for place in await look(fleet, files.places):
-                host = place.member.host
-                with _pace(f"files to {host}", files.old.size.size_bytes) as heard:
-                    archive = packed(files.old, heard)
-                    arrived.files[host] = await send(fleet.wires[host], place, archive)
-            arrived.files_s = time.monotonic() - begun_s
-    return arrived
+        begun_s = time.monotonic()
+        refused = await _load(cluster, fleet, data, replace)
+        say("counting the rows")
+        async with _session(cluster, fleet, data.database) as session:
+            rows = await counts(session, data.database, data.contents)
+    return Arrived(rows, refused, dump_s=data.read_s + time.monotonic() - begun_s)
+
+
+async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
+    async with cluster.undisturbed(COMMAND) as fleet:
+        begun_s = time.monotonic()
+        for place in await look(fleet, files.places):
+            host = place.member.host
+            with _pace(f"files to {host}", files.old.size.size_bytes) as heard:
+                arrived.files[host] = await send(fleet.wires[host], place, packed(files.old, heard))
+        arrived.files_s = time.monotonic() - begun_s
 
 
 async def _load(cluster: Cluster, fleet: Fleet, data: Data, replace: bool) -> tuple[str, ...]:

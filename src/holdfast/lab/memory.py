@@ -89,12 +89,20 @@ def _counters(file: Path) -> tuple[int, int]:
     return hits, _numbers(file.with_name("memory.oom_control"))["oom_kill"]
 
 
+def _allow_swap(file: Path, *, allowed: bool) -> None:
+    """The machine would go on in this computer's swap."""
+    name, usual = ("memory.swap.max", "max") if _is_version_2(file) else ("memory.swappiness", "60")
+    if file.with_name(name).exists():
+        file.with_name(name).write_text(usual if allowed else "0")
+
+
 def limit(lab: str, host: str) -> None:
     """Leave a machine no memory to spare. Raises LabError."""
     if not (file := _limit_file(lab, host)):
         raise LabError(obstacle(lab, host))
     # Noted first: what is not noted would not be undone.
     (directory(lab, host) / BEFORE).write_text("{} {}".format(*_counters(file)))
+    _allow_swap(file, allowed=False)
     # Version 1 refuses a limit below what it can reclaim at once.
     for steps in range(1, 64):
         with suppress(OSError):
@@ -109,6 +117,7 @@ def free(lab: str, host: str) -> bool:
         return False
     if file := _limit_file(lab, host):
         file.write_text("max" if _is_version_2(file) else "-1")
+        _allow_swap(file, allowed=True)
     note.unlink()
     return True
 

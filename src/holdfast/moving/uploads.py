@@ -17,6 +17,7 @@ from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.spec import SiteOptions
+from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import PIECE_BYTES
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError
@@ -39,8 +40,8 @@ _LOOK = f"""{_FOLDER}ls -d ".import-$2-"* 2>/dev/null | head -n 1 || true
 mkdir ".import-$2-$3"
 echo
 {_COUNT}"""
-# What the files may take (KiB): the databases need the last twentieth of the disk.
-_ROOM = f"""{_FOLDER}df -Pk . | awk 'END {{ printf "%.0f", $4 - $2 / 20 }}'\n"""
+# Used and available (KiB).
+_ROOM = f"{_FOLDER}df -Pk . | awk 'END {{ print $3, $4 }}'\n"
 _CLEAN = f'{_FOLDER}rm -rf ".import-$2-"*\n'
 # The new files take their place when all are there: what is in a folder of the same disk moves at once. The old
 # ones are deleted only after that.
@@ -100,6 +101,7 @@ class UploadFolder:
     member: Member
     folder: str
     command: Callable[[tuple[str, ...]], tuple[str, ...]]
+    is_shared: bool = False
 
     def run(self, script: str, mark: str = "") -> tuple[str, ...]:
         """Return the command that runs a script there."""
@@ -108,7 +110,8 @@ class UploadFolder:
 
 def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
     """Return the folder that is meant ("": the only one) on every host. Raises UsageError when that is not clear."""
-    known = SiteOptions.of(design.spec.layers[application]).files
+    options = SiteOptions.of(design.spec.layers[application])
+    known = options.files
     if not known:
         hint = "write `files: [uploads]` there, and holdfast apply"
         raise UsageError(f"layer {application} has no folder of files: {hint}")
@@ -118,7 +121,9 @@ def upload_folders(design: Design, application: str, folder: str) -> tuple[Uploa
 
     def place(member: Member) -> UploadFolder:
         make, context = component.releases.command, design.contexts[member]
-        return UploadFolder(member, folder or known[0], lambda words: make(context, words) if make else words)
+        name = folder or known[0]
+        is_shared = name in options.shared_files(context.spec)
+        return UploadFolder(member, name, lambda words: make(context, words) if make else words, is_shared)
 
     return tuple(place(member) for member in design.of(design.serving(application)))
 
@@ -248,7 +253,10 @@ async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFol
 
 async def room_bytes(fleet: Fleet, place: UploadFolder) -> int:
     """Return how much an import may put beside the files that are there. Raises WireError."""
-    return max(0, 1024 * int(await _run(fleet, place, place.run(_ROOM))))
+    used, available = (1024 * int(each) for each in (await _run(fleet, place, place.run(_ROOM))).split())
+    # A shared folder does not count the databases' reserve as available.
+    reserve = 0 if place.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
+    return max(0, available - reserve)
 
 
 async def send(wire: Wire, place: UploadFolder, archive: AsyncIterator[bytes]) -> Size:

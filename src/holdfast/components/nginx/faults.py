@@ -48,7 +48,7 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Logged whole, 50 of these a second would take 360 MB in 40 s; 4 % of a lab's disk are less.
+# Logged whole, 1,400 of these would take 250 MB. The last 3 % of a lab's disk are less.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())
@@ -56,11 +56,11 @@ for sent in itertools.count(1):
     link.request("GET", "/.env/" + "x-" * 30_000, headers={"User-Agent": '"' * 60_000})
     with contextlib.suppress(ConnectionError):
         link.getresponse().read()
-    if sent == 500:
+    if sent == 1400:
         print("flooded", flush=True)
-    time.sleep(0.015)
+    time.sleep(0.01)
 """
-_FLOODED_PERCENT = 96
+_FLOODED_PERCENT = 97
 
 
 def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
@@ -101,7 +101,7 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
             "the access log fills no disk, and the database goes on",
             "somebody floods the edge with long requests",
             on_each_host(known, _flood),
-            hold_s=40.0,
+            hold_s=50.0,
             needs=("full_disk",),
             is_drill=True,
         ),
@@ -154,7 +154,7 @@ def read_full(output: Output) -> str:
 
 def _flood(host: str) -> Injection:
     stranger = python(_FLOOD, str(HTTPS_PORT))
-    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 500 requests of 120 kB were sent")
+    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 1,400 requests of 120 kB were sent")
 
 
 def _expire(host: str) -> Injection:

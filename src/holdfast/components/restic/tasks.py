@@ -15,9 +15,10 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     """Save the files of applications now, on every host that has some."""
     tasks, asked_hosts = [], {context.host.name for context in contexts}
     for context in contexts:
-        # The host that backs up a shared folder may be among those that are left out.
-        argv = (PROGRAM, "run", *(("--shared",) if {each.name for each in context.peers} - asked_hosts else ()))
         if names := owners(context.spec, context.host.name):
+            # The first host of an application backs up its shared folders, unless it is left out.
+            first = {context.spec.layers[name].hosts[0] for name in names}
+            argv = (PROGRAM, "run", *(("--shared",) if first - asked_hosts else ()))
             places = " and ".join(each.place for each in repositories(context.spec, context.layer))
             what = f"backup of the files of {' and '.join(names)} on {context.host.name} to {places}"
             tasks.append(backup_task(context.member, argv, what, "only what is new travels", asked))

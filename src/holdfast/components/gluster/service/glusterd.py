@@ -4,6 +4,7 @@ import os
 import signal
 import time
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 from holdfast.host import commands, files
@@ -21,6 +22,8 @@ EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 BRICK_START_S = 10.0
 # There from a clean stop until the next start.
 STOPPED = STATE / "stopped"
+# The daemon ends if it cannot make the folders of their hooks, and its unit may not write there.
+HOOKED = ("add-brick", "create", "delete", "gsync-create", "remove-brick", "reset", "set", "start", "stop")
 
 
 def prepare() -> None:
@@ -33,6 +36,8 @@ def prepare() -> None:
         stop()
     # It flushes only some of its notes.
     make_synchronous(STATE)
+    for operation, when in product(HOOKED, ("pre", "post")):
+        (STATE / "hooks/1" / operation / when).mkdir(parents=True, exist_ok=True)
     identify()
     known = facts()
     if is_started() and not STOPPED.exists():

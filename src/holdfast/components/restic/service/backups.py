@@ -11,9 +11,19 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import HOUR_S, WEEK_S, is_due
 
-from .progress import ROOT, is_known, known_since, progress, record
+from .progress import ROOT, is_known, progress, record
 from .repair import repair
-from .repository import LONG_LOCK_WAIT, LockedError, Snapshot, exists, listings, prepare, restic, snapshots
+from .repository import (
+    LONG_LOCK_WAIT,
+    STANDING_IN,
+    LockedError,
+    Snapshot,
+    exists,
+    listings,
+    prepare,
+    restic,
+    snapshots,
+)
 from .retention import expire
 from .room import refusal
 from .settings import Application, Repository, settings
@@ -22,8 +32,9 @@ UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
 # The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
-# After the host's name in a snapshot of shared folders alone; and when such a one is due.
-STANDING_IN, LATE_S = " (shared)", 1.5 * HOUR_S
+# After so long without a backup of a shared folder, the second host makes one.
+LATE_S = 1.5 * HOUR_S
+INODES = "inodes"
 # FOLDER… -- COMMAND…: else an application could have root save another one's files for it, by a link in their path.
 FOLLOW_NO_LINK = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
@@ -49,9 +60,8 @@ def back_up(
             own, host = settings().applications[name], settings().host
             try:
                 back_up_one(own, host, repository, wait, (name, *tags))
-                if own.standby and late_s is not None and is_late(name, snapshots(repository), late_s):
-                    shared = Application(own.standby, own.user, own.standby)
-                    back_up_one(shared, host + STANDING_IN, repository, wait, (name,))
+                if own.standby and late_s is not None:
+                    stand_in(name, repository, wait, late_s)
             except Failed as error:
                 failures.setdefault(repository.place, str(error))
                 if isinstance(error, LockedError):
@@ -64,19 +74,30 @@ def back_up_one(own: Application, host: str, repository: Repository, wait: str, 
     if there := [each for each in own.folders if Path(each).is_dir()]:
         writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
         by = ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
-        restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", ",".join(tags), *there, by=by)
+        tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
+        restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", tagged, *there, by=by)
 
 
-def is_late(name: str, found: Sequence[Snapshot], late_s: float) -> bool:
-    """Tell whether the host that backs up an application's shared folders has not done so for so long.
+def stand_in(name: str, repository: Repository, wait: str, late_s: float) -> None:
+    """Back up an application's shared folders if their own host has not done so for so long. Raises Failed.
 
-    It must have done so since this host was set up: after the loss of all servers, the folders are empty or half
-    restored until then.
+    That host must have backed up these very folders before: new ones are empty or half restored until then.
     """
-    shared = set(settings().applications[name].standby)
-    regular = (each for each in found if not each.undo and not each.host.endswith(STANDING_IN))
-    newest = max((each.ended for each in regular if shared.intersection(each.paths)), default=0)
-    return known_since(name) <= newest <= time.time() - late_s
+    own = settings().applications[name]
+    shared, found = Application(own.standby, own.user, own.standby), snapshots(repository)
+    regular = [each for each in found if each.application == name and not each.undo and not each.stands_in]
+    ended = [each.ended for each in regular if each.words.get(INODES) == inodes(shared)]
+    if not ended and not late_s:
+        raise Failed(
+            f"{repository.place}: only the first host of {name} can make the first backup of its shared files"
+        )
+    if ended and max(ended) <= time.time() - late_s:
+        back_up_one(shared, settings().host + STANDING_IN, repository, wait, (name,))
+
+
+def inodes(own: Application) -> str:
+    """Return what tells shared folders from new ones in their place. It is the same on every host."""
+    return "-".join(str(Path(each).stat().st_ino) if Path(each).is_dir() else "none" for each in sorted(own.shared))
 
 
 def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:

@@ -63,11 +63,6 @@ def is_known(name: str) -> bool:
     return (KNOWN / name).exists() and not interrupted(name)
 
 
-def known_since(name: str) -> float:
-    """Return when the files of an application were last marked as here (Unix time). Raises OSError."""
-    return (KNOWN / name).stat().st_mtime
-
-
 def exclusive() -> AbstractContextManager[object]:
     """Wait until no other backup or restore of files runs on this host. Raises Busy."""
     return locks.locked(LOCK, DATA_TIMEOUT_S)

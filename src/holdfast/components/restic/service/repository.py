@@ -29,6 +29,8 @@ INIT_TIMEOUT_S = 60
 NO_REPOSITORY, LOCKED, INCOMPLETE = 10, 11, 3
 # The tag of a backup of what a restore is about to replace.
 UNDO = "undo"
+# After the name of a host that backs up shared folders in the place of their own one.
+STANDING_IN = " (shared)"
 VANISHED = "no such file or directory"
 # What restic prints after an error that it did not expect: a function, then its place in the source.
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
@@ -48,7 +50,7 @@ class LockedError(Failed):
 class Snapshot:
     """One snapshot. Either the files of an ``application``; ``undo``: as they were before a restore.
 
-    Or a stream ``of`` a database, called ``name``: ``what`` is "full" or "log", and ``words`` are its other tags.
+    Or a stream ``of`` a database, called ``name``: ``what`` is "full" or "log". ``words``: its other tags.
     """
 
     id: str
@@ -65,6 +67,11 @@ class Snapshot:
     name: str = ""
     words: dict[str, str] = field(default_factory=dict)
     files: int = 0
+
+    @property
+    def stands_in(self) -> bool:
+        """Whether it has shared folders that another host usually backs up."""
+        return self.host.endswith(STANDING_IN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,11 +212,10 @@ def snapshot_of(found: dict[str, Any]) -> Snapshot:
     begun, ended = (datetime.fromisoformat(each).timestamp() for each in (found["time"], summary["backup_end"]))
     sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
     snapshot = Snapshot(found["short_id"], found["hostname"], begun, ended, paths, *sizes)
+    words = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
     if "=" not in tags[0]:
-        return replace(
-            snapshot, application=tags[0], undo=UNDO in tags[1:], files=summary.get("total_files_processed", 0)
-        )
-    words = dict(tag.partition("=")[::2] for tag in tags)
+        files = summary.get("total_files_processed", 0)
+        return replace(snapshot, application=tags[0], undo=UNDO in tags[1:], files=files, words=words)
     return replace(
         snapshot, of=words.pop("of", ""), what=words.pop("what", ""), name=paths[0].lstrip("/"), words=words
     )

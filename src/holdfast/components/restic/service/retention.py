@@ -78,9 +78,14 @@ def owner_of(snapshot: Snapshot) -> tuple[str, ...]:
 
 
 def expired_files(found: Iterable[Snapshot], keep_s: float) -> list[str]:
-    """Return the ids of expired backups of files. Ages count from their owner's newest one, which so always stays."""
+    """Return the ids of expired backups of files. Ages count from their owner's newest one, which so always stays.
+
+    Those of a host that stood in count from the newest one that has the same folders.
+    """
     every = sorted((each for each in found if each.application), key=lambda each: each.ended)
     newest = {owner_of(each): each.ended for each in every}
+    by_folder = {path: each.ended for each in every if not each.undo for path in each.paths}
+    newest |= {owner_of(each): min(by_folder.get(path, 0) for path in each.paths) for each in every if each.stands_in}
     daily = {(owner_of(each), each.ended // DAY_S): each.id for each in every}
     return [
         each.id

@@ -46,7 +46,8 @@ def copy(settings: Settings, source: str, meanwhile: Callable[[], object], lost_
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
     _prune_replaced()
-    aside = REPLACED / (f"{LOST}{lost_term}" if lost_term else _hour(time.time()))
+    # A second attempt must not overwrite what the first one has put aside.
+    aside = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
     for name, owner in settings.owners.items():
         argv = (
             *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
@@ -90,6 +91,10 @@ def _prune_replaced() -> None:
     for folder in REPLACED.glob("[0-9]*"):
         if folder.name < _hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
+    for folder in (*REPLACED.glob(f"{LOST}*/*/*"), *REPLACED.glob(f"{LOST}*/*")):
+        # Only those of attempts that put nothing aside.
+        with suppress(OSError):
+            folder.rmdir()
 
 
 def _hour(moment: float) -> str:
