@@ -124,6 +124,7 @@ ENDED = said("systemd:Started x.service - X.", "systemd:x.service: Deactivated s
         ({"ActiveState": "inactive"}, STOPPED, "x.service was stopped by hand at {at}"),
         ({"ActiveState": "inactive"}, ENDED, "x.service exited by itself at {at}"),
         ({"ActiveState": "inactive", "Type": "oneshot"}, ENDED, None),
+        ({"ActiveState": "inactive", "Type": "exec", "UnitFileState": "static"}, (), None),
         (
             {"ActiveState": "inactive", "UnitFileState": "masked"},
             STOPPED,

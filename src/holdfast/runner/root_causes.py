@@ -150,8 +150,9 @@ def unit_cause(host: str, name: str, facts: Mapping[str, Any], said: tuple[Journ
     often = int(facts.get("NRestarts") or 0)
     if state == "activating" and often:
         return Cause(f"{name} keeps crashing: {often} restarts so far")
-    # What a timer starts has an end.
-    if state not in ("inactive", "failed") or (state == "inactive" and facts.get("Type") == "oneshot"):
+    # What a timer or a path unit starts has an end.
+    on_demand = facts.get("Type") == "oneshot" or facts.get("UnitFileState") == "static"
+    if state not in ("inactive", "failed") or (state == "inactive" and on_demand):
         return None
     # For good, or until the next boot ("masked-runtime").
     if facts.get("LoadState") == "masked" or facts.get("UnitFileState", "").startswith("masked"):
