@@ -22,3 +22,15 @@ def disks_filled(site: LabCluster, percent: float, hosts: Sequence[str] = "abc")
     finally:
         for host in hosts:
             site.inside(host, "rm", "-f", "/var/ballast")
+
+
+@contextmanager
+def inodes_used(site: LabCluster, percent: float, host: str) -> Iterator[None]:
+    inodes, free = map(int, site.inside(host, "stat", "--file-system", "--format=%c %d", "/").split())
+    # Not on the overlay, which takes several times as long.
+    folder, files = "/var/lib/containers/ballast", int(free - inodes * (100 - percent) / 100)
+    try:
+        site.inside(host, "sh", "-c", f"mkdir {folder}; cd {folder}; seq {files} | xargs touch", timeout_s=300)
+        yield
+    finally:
+        site.inside(host, "rm", "-rf", folder, timeout_s=300)

@@ -18,7 +18,7 @@ from lab.cluster import LabCluster, describe
 from lab.edges import seconds_until
 from lab.hosting import SHOP, Orders, ask, connection, hosted, order
 from lab.measurements import Measured
-from lab.room import disks_filled, used_percent
+from lab.room import disks_filled, inodes_used, used_percent
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -100,6 +100,19 @@ def test_the_edge_refuses_uploads_to_folders_that_are_not_shared(site: LabCluste
     seconds_until(lambda: status() == 200)
 
 
+@pytest.mark.parametrize("scarce", ["space", "inodes"])
+def test_small_uploads_are_refused_before_they_fill_a_disk(site: LabCluster, scarce: str) -> None:
+    def status() -> int:
+        return ask(site, "/put?folder=scratch&name=small", b"x", Content_Type="image/png").status
+
+    holder = site.healthy()["vip_holder"]
+    with (disks_filled if scarce == "space" else inodes_used)(site, DISK_NEARLY_FULL_PERCENT + 1, holder):
+        seconds_until(lambda: status() == 507)
+        assert order(site)
+    seconds_until(lambda: status() == 200)
+    site.ready(180)
+
+
 def test_a_backup_gives_up_before_it_fills_a_disk(site: LabCluster, measured: Measured) -> None:
     """Host a sends its files to the repositories on b and c; b also has files of its own."""
     large = "/var/lib/app/scratch/large"
@@ -135,6 +148,7 @@ def test_one_disk_full_to_the_last_byte_stops_no_orders(site: LabCluster, measur
             said = describe(site.status())
             # The killed server frees some room, so the host's own check may find nothing.
             assert re.search(f"galera@{host}: down .*waits for room, as its disk is full", said), said
+            assert "is not started" not in said
         finally:
             site.inside(host, "rm", "/var/ballast")
         measured("healthy by itself after there was room (s)", site.ready(180))

@@ -22,7 +22,7 @@ from holdfast.model.parts import (
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
@@ -107,9 +107,8 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _upload_limit() -> tuple[Part, ...]:
     """Return what looks at the disk after each upload: a timer alone would let gigabytes through."""
-    script = render(
-        __package__, "room.sh.j2", no_room=NO_ROOM, uploaded=UPLOADED, uploads_until=UPLOADS_REFUSED_PERCENT
-    )
+    limits = {"uploads_until": UPLOADS_REFUSED_PERCENT, "small_until": DISK_NEARLY_FULL_PERCENT}
+    script = render(__package__, "room.sh.j2", no_room=NO_ROOM, uploaded=UPLOADED, **limits)
     return (
         File(ROOM, script, mode=0o755),
         File(f"/etc/systemd/system/{ROOM_UNIT}.service", render(__package__, "room.service.j2", program=ROOM)),
