@@ -123,7 +123,7 @@ def _slow(output: Output, host: str) -> str:
 
 def _starved(output: Output, host: str) -> str:
     hits, kills = map(int, output.stdout.split()) if output.exit_code == 0 and output.stdout else (0, 0)
-    return f"{host} ran out of memory {hits:,} times, and the OOM killer ended {kills} processes" if hits else ""
+    return f"{host} ran out of memory {hits:,} times, and the OOM killer ended {kills} processes" if kills else ""
 
 
 def _lacks(plan: LabPlan, capability: str) -> str:

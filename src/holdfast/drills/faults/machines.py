@@ -21,6 +21,16 @@ for _ in range(2 * os.cpu_count() - 1):
 while True:
     pass
 """
+_LEAK_UNIT, _LEAK_PATH = "holdfast-drill-leak.service", "/dev/shm/holdfast-drill.leak"  # noqa: S108
+# Into a file in memory, which the OOM killer cannot free: it has to end services. The limit is in force by then.
+_LEAK = """
+import sys, time
+with open(sys.argv[1], "wb", buffering=0) as file:
+    time.sleep(2)
+    for _ in range(128):
+        file.write(bytes(2**20))
+        time.sleep(0.05)
+"""
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
 # Services free a little now and then.
 _FULL_BYTES = 4 * 1024 * 1024
@@ -252,12 +262,26 @@ def _exhausted() -> tuple[Fault, ...]:
         ),
         _underneath(
             "machine-no-memory",
-            "leave {hosts} no memory to spare",
+            "leave {hosts} no memory to spare, and let something leak 128 MiB there",
             "{hosts} has run out of memory",
             "memory",
-            lambda hypervisor, targets: tuple(hypervisor.limit_memory(host) for host in targets.hosts),
+            _leak,
         ),
     )
+
+
+def _leak(hypervisor: Hypervisor, targets: Targets) -> tuple[Injection, ...]:
+    shown = Evidence(("stat", "--format=%s", _LEAK_PATH), read_leak, timeout_s=15.0)
+    leaks = (run_beside(host, _LEAK_UNIT, (), python(_LEAK, _LEAK_PATH), shown) for host in targets.hosts)
+    return (
+        *map(hypervisor.limit_memory, targets.hosts),
+        *(replace(each, heal=(*each.heal, ("rm", "--force", _LEAK_PATH))) for each in leaks),
+    )
+
+
+def read_leak(output: Output) -> str:
+    """Read the size of the file that the leak keeps in memory (bytes)."""
+    return "" if output.exit_code else f"a leak has taken {int(output.stdout) // 2**20} MiB"
 
 
 def _slow_disk(name: str, writes_per_s: int, promise: str) -> Fault:
