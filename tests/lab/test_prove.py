@@ -31,7 +31,7 @@ def every(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("drill", ["gluster-flood", "nginx-flood", "pgbackrest-no-room", "restic-flood"])
+@pytest.mark.parametrize("drill", ["uploads-flood", "nginx-flood", "pgbackrest-no-room", "restic-flood"])
 def test_what_would_fill_all_disks_gives_up(every: LabCluster, measured: Measured, drill: str) -> None:
     """Both databases are on those disks."""
     record = played(every, measured, drill)
