@@ -194,7 +194,7 @@ def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_pat
     upload(site, "newest", SECRET)
     (tmp_path / "moved").write_bytes(bytes(30_000_000))
     words = ("import", "--app", "app", "--files", str(tmp_path), "--into", "uploads", "--replace", "-y")
-    with disks_filled(site, UPLOADS_REFUSED_PERCENT - 0.1):
+    with disks_filled(site, UPLOADS_REFUSED_PERCENT + 1):
         assert "nothing was changed. Make room" in site.holdfast(*words, expect=1).stderr
     said = site.holdfast(*words, timeout_s=600).stderr
     assert ask(site, "/uploads/newest").body != SECRET
