@@ -208,9 +208,10 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
                 which = f"{counted(len(tables), 'table')} of {data.database.layer} ({listed(tables)})"
                 there.append(f"database {data.database.name} has {which}")
         if files:
-            sizes = await look(fleet, files.places)
-            for place in sizes:
+            # First, as looking writes a mark. It also names hosts that do not answer.
+            for place in (each for each in files.places if each.member.host in fleet.wires):
                 _require_room(place, files.old.size.size_bytes, await room_bytes(fleet, place))
+            sizes = await look(fleet, files.places)
     for place, size in sizes.items():
         if size.files:
             there.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
