@@ -89,10 +89,9 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
 def test_the_run_lines_of_a_containerfile_are_not_root_on_the_server(roomy: LabCluster) -> None:
     deploy(roomy, "container", "poll")
     with (roomy.folder / "container" / "Containerfile").open("a") as file:
-        file.write("USER root\nRUN cat /proc/self/uid_map && false\n")
+        file.write('USER root\nRUN read -r _ id _ < /proc/self/uid_map; echo "root is $id"; false\n')
     said = roomy.holdfast("release", "container", "-y", expect=1).stderr
-    (outside,) = re.findall(r"^ +0 +(\d+) +\d+$", said, re.MULTILINE)
-    assert int(outside) > 65535
+    assert re.search(r"root is [1-9]\d{5}", said), said
 
 
 def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: Measured) -> None:
