@@ -196,6 +196,8 @@ def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_pat
     words = ("import", "--app", "app", "--files", str(tmp_path), "--into", "uploads", "--replace", "-y")
     with disks_filled(site, UPLOADS_REFUSED_PERCENT + 1):
         assert "nothing was changed. Make room" in site.holdfast(*words, expect=1).stderr
+    # A brick looks at its disk every five seconds.
+    time.sleep(6)
     said = site.holdfast(*words, timeout_s=600).stderr
     assert ask(site, "/uploads/newest").body != SECRET
     site.holdfast(*said.partition("in the backups: holdfast ")[2].split()[:5], "-y", timeout_s=600)
