@@ -118,7 +118,8 @@ def test_an_image_is_built_fetched_or_taken_from_a_file(tmp_path: Path) -> None:
         found = recipe(file)
         assert found
         assert found.on_server
-        return found.finish[:-2]
+        assert "system check --repair" in found.finish[0], "no release is made of an image that a power cut damaged"
+        return found.finish[1:-2]
 
     (build,) = commands("source: site, image: Containerfile")
     assert "podman build --network=host --userns-uid-map=0:" in build

@@ -88,7 +88,6 @@ def test_an_example_goes_live_and_a_changed_line_does_in_seconds(
 
 def test_the_run_lines_of_a_containerfile_are_not_root_on_the_server(roomy: LabCluster) -> None:
     deploy(roomy, "container", "poll")
-    import_base(roomy, max(roomy.hosts), "python:3.13-slim")
     with (roomy.folder / "container" / "Containerfile").open("a") as file:
         file.write('USER root\nRUN read -r _ id _ < /proc/self/uid_map; echo "root is $id"; false\n')
     said = roomy.holdfast("release", "container", "-y", expect=1).stderr

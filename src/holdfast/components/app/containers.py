@@ -25,6 +25,9 @@ CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
 _NAME = "holdfast/built"
 # On an ID-mapped mount, root has no number, and COPY of a folder fails with EOVERFLOW.
 _NO_IDMAP = "_CONTAINERS_OVERLAY_DISABLE_IDMAP=yes"
+# Once for each boot, by the first container or build.
+_CHECKED = "/run/holdfast-images-checked"
+_CHECK = f"test -e {_CHECKED} || {{ {PODMAN} system check --repair --force; touch {_CHECKED}; }}"
 _LOADED = "sed -n 's/^Loaded image[^:]*: //p'"
 
 
@@ -35,7 +38,7 @@ def container_recipe(layer: Layer, read: Callable[[str], str]) -> Recipe:
         raise ValueError(f"it has no {options.image}")
     # Layers stay as they are: those that a server has already need not be sent again.
     save = f"podman save --quiet --uncompressed --format=oci-dir --output=. {_NAME}"
-    finish = (*_login(options), _get(layer), "find . -mindepth 1 -delete", save)
+    finish = (_CHECK, *_login(options), _get(layer), "find . -mindepth 1 -delete", save)
     what, secrets = options.image if options.source else "an image", (REGISTRY_PASSWORD,) if options.registry else ()
     # Podman would keep the password for whoever is root later.
     login = {"REGISTRY_AUTH_FILE": f"{MEANWHILE}/registry.json"} if options.registry else {}
@@ -65,7 +68,7 @@ def _get(layer: Layer) -> str:
 
 def image_check() -> File:
     """Return the unit that all containers of a host wait for after a boot."""
-    return File(f"/etc/systemd/system/{IMAGE_CHECK}", render(__package__, "image-check.service.j2", podman=PODMAN))
+    return File(f"/etc/systemd/system/{IMAGE_CHECK}", render(__package__, "image-check.service.j2", check=_CHECK))
 
 
 def container_command(context: Context, name: str, command: str) -> str:
