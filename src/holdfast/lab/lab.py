@@ -65,8 +65,8 @@ class Lab:
         with self._locked():
             self._heal()
             power.cut(name, machine.names(name))
-            machine.remove_cgroups(name)
             disk.wait_released(name)
+            machine.remove_cgroups(name)
             network.remove(name, self._say)
             if self._place().exists():
                 shutil.rmtree(self._place())

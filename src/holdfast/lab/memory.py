@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host.waiting import retried
 from holdfast.lab.computer import run_main
 from holdfast.lab.freezer import group_of_machine
 from holdfast.lab.plan import LabError, machine_id
@@ -20,6 +21,7 @@ CGROUPS = Path("/sys/fs/cgroup")
 GROUP, BEFORE = "memory-cgroup", "memory-limited"
 # What is left: less than a new Python process needs.
 SPARE_BYTES = 4 * 2**20
+EMPTY_WITHIN_S = 10.0
 JOIN = 'echo $$ >"$1/cgroup.procs" && shift && exec "$@"'
 
 
@@ -44,9 +46,10 @@ def remove_group(lab: str, host: str) -> None:
     """Remove the cgroup of version 1 that a machine had until it was switched off."""
     free(lab, host)
     if (note := directory(lab, host) / GROUP).exists():
-        # Its last process may still be ending; the next start can use the same group then.
+        # Its last process may still be ending. If that takes too long, the next start uses the same group.
         with suppress(OSError):
-            Path(note.read_text()).rmdir()
+            if (group := Path(note.read_text())).exists():
+                retried(group.rmdir, (OSError,), EMPTY_WITHIN_S, 0.05)
         note.unlink()
 
 
