@@ -208,7 +208,7 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
                 which = f"{counted(len(tables), 'table')} of {data.database.layer} ({listed(tables)})"
                 there.append(f"database {data.database.name} has {which}")
         if files:
-            # First, as looking writes a mark. It also names hosts that do not answer.
+            # Room first: looking writes a mark, which a full disk would refuse with a less helpful error.
             for place in (each for each in files.places if each.member.host in fleet.wires):
                 _require_room(place, files.old.size.size_bytes, await room_bytes(fleet, place))
             sizes = await look(fleet, files.places)
