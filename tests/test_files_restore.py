@@ -1,13 +1,15 @@
 """Restoring an application's files, with the real restic: undo, what is refused, and a restore that was cut off."""
 
 import os
+import shutil
 import signal
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from holdfast.components.restic.service import progress, repository, restoring, settings
+from holdfast.components.restic.service import progress, pruning, repository, restoring, settings
 from holdfast.components.restic.service.backups import back_up, back_up_all
 from holdfast.components.restic.service.retention import expired_files
 from holdfast.host import records
@@ -107,6 +109,26 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
     records.write(settings.SETTINGS, first)
     restoring.restore("app", "latest", missing=False)
     assert read(uploads) == {"new": "2", "later": "3"}
+
+
+@WITH_RESTIC
+def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_path: Path) -> None:
+    place = replace(settings.settings().places[0], here=True)
+    root = Path(place.repository)
+    assert not pruning.has_duplicates(repository.restic(place, "prune", "--verbose"))
+    twins = [shutil.copytree(root, tmp_path / f"twin{number}") for number in range(5)]
+    (uploads / "new").write_text(text := os.urandom(50_000).hex())
+    for each in (root, *twins):
+        back_up(["app"], [replace(place, repository=str(each))], wait=repository.SHORT_LOCK_WAIT)
+    for twin in twins:
+        with max(twin.glob("data/*/*"), key=lambda each: each.stat().st_size).open("r+b") as pack:
+            pack.write(bytes(1000))
+        for part in ("data", "index"):
+            shutil.copytree(twin / part, root / part, dirs_exist_ok=True)
+    # One time in six restic keeps the real one by chance.
+    with suppress(Failed):
+        pruning.prune(place)
+    assert repository.restic(place, "dump", "latest", str(uploads / "new")) == text
 
 
 def test_the_backups_of_a_host_that_stood_in_expire_behind_those_of_the_first_one() -> None:

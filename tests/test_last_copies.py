@@ -1,6 +1,7 @@
 """No backup stops in silence, no stranger has one deleted, and nothing unimportant blocks an update."""
 
 import json
+import os
 import stat
 from dataclasses import replace
 from pathlib import Path
@@ -79,6 +80,13 @@ def test_only_the_streams_beside_the_files_that_were_there_first_count(
     def counted(*stored: Snapshot) -> list[str]:
         return [each.id for each in streams.earlier_streams(Listing(place, stored)).snapshots]
 
+    key, lock = tmp_path / "key", tmp_path / "lock"
+    monkeypatch.setattr(streams, "STORE_KEY", key)
+    monkeypatch.setattr(streams, "LOCK", lock)
+    key.touch()
+    lock.touch()
+    assert counted() == [], "a new host has no earlier version"
+    os.utime(lock, (0, 0))
     assert counted() == ["files:old"]
     beside.append(replace(full, id="forged"))
     assert counted() == counted(replace(full, id="new")) == ["files:old"]

@@ -1,4 +1,4 @@
-"""Retention: which backups of files, and which streams of databases, have expired; and pruning them.
+"""Retention: which backups of files, and which streams of databases, have expired.
 
 Clients write the times of their snapshots, and one may be an intruder's. So a snapshot whose time is not that of its
 arrival replaces no other one.
@@ -11,6 +11,7 @@ from pathlib import Path
 from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due
 
 from .progress import progress, record
+from .pruning import prune
 from .repository import LONG_LOCK_WAIT, Snapshot, restic, snapshots
 from .room import refusal
 from .settings import Repository, settings
@@ -31,9 +32,9 @@ def expire(repository: Repository) -> None:
         restic(repository, LONG_LOCK_WAIT, "forget", "--quiet", *old)
     if refusal(repository):
         # Repacking would need room first.
-        restic(repository, LONG_LOCK_WAIT, "prune", "--quiet", "--max-repack-size=0")
+        prune(repository, "--max-repack-size=0")
     elif is_due(now, pruned.get(repository.name, 0), DAY_S):
-        restic(repository, LONG_LOCK_WAIT, "prune", "--quiet")
+        prune(repository)
         record(thinned=pruned | {repository.name: now})
 
 

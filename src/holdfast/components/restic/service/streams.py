@@ -3,14 +3,16 @@
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from holdfast.host import records
 from holdfast.host.errors import Failed
 
-from .progress import ROOT, exclusive
+from .progress import LOCK, ROOT, exclusive
 from .repository import (
     LONG_LOCK_WAIT,
     SHORT_LOCK_WAIT,
+    STORE_KEY,
     Listing,
     NoRepositoryError,
     checked,
@@ -65,11 +67,11 @@ def list_streams(owner: str) -> list[dict[str, object]]:
 def earlier_streams(store: Listing) -> Listing:
     """Return the streams that an earlier version has put beside the files, in the place of a store.
 
-    Any host with files could add one there. So only those count that this host saw before the store had a backup.
+    Any host with files could add one there. So only those count that this host saw at its first look, and only if it
+    has run that version.
     """
     place, noted = store.repository.place, records.read_or(dict[str, list[str]], EARLIER_IDS, {})
-    is_new = all(each.what != FULL for each in store.snapshots)
-    if not noted.get(place, is_new):
+    if not noted.get(place, is_upgraded()):
         return Listing(store.repository)
     (files,) = listings([each for each in settings().places if each.place == place])
     streams = [each for each in files.snapshots if each.of and each.id in noted.get(place, [each.id])]
@@ -77,6 +79,11 @@ def earlier_streams(store: Listing) -> Listing:
         with suppress(OSError):
             records.write(EARLIER_IDS, noted | {place: ids})
     return replace(files, snapshots=[replace(each, id=EARLIER + each.id) for each in streams])
+
+
+def is_upgraded() -> bool:
+    """Tell whether this host made backups before it had a store."""
+    return LOCK.exists() and LOCK.stat().st_mtime < Path(STORE_KEY).stat().st_mtime
 
 
 def repository_called(name: str) -> Repository:
