@@ -3,6 +3,8 @@
 import os
 import re
 import secrets
+import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -53,7 +55,7 @@ def fullest(site: LabCluster) -> Iterator[list[float]]:
 def long_requests(site: LabCluster) -> None:
     with connection(site) as link:
         for _ in range(50):
-            link.request("GET", "/.env/" + "x-" * 30_000, headers={"Host": SHOP, "User-Agent": '"' * 60_000})
+            link.request("GET", "/.env/" + "x-" * 9000, headers={"Host": SHOP, "User-Agent": '"' * 20_000})
             link.getresponse().read()
 
 
@@ -185,6 +187,48 @@ def unread_downloads(site: LabCluster) -> None:
         time.sleep(20)
 
 
+def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    """One frame of HTTP/2 (RFC 9113)."""
+    return len(payload).to_bytes(3) + bytes((kind, flags)) + stream.to_bytes(4) + payload
+
+
+@contextmanager
+def stalled_streams(site: LabCluster, connections: int, copies: int) -> Iterator[None]:
+    """Hold streams whose heads repeat 4 kB by one byte of HPACK each, and whose answers cannot be sent."""
+    context = ssl.create_default_context(cafile=site.authority)
+    context.set_alpn_protocols(["h2"])
+    request = b"\x82\x87\x04\x05/.env\x01" + bytes((len(SHOP),)) + SHOP.encode()
+    indexed, no_window = b"\x40\x01x\x7f\xa1\x1e" + 4000 * b"x", frame(4, 0, 0, bytes((0, 4, 0, 0, 0, 0)))
+    heads = [frame(1, 5, n, request + (indexed if n == 1 else b"\xbe" * copies)) for n in range(1, 256, 2)]
+    with ExitStack() as links:
+        for _ in range(connections):
+            plain = socket.create_connection((site.vip, 443), 60)
+            link = links.enter_context(context.wrap_socket(plain, server_hostname=SHOP))
+            link.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + no_window + b"".join(heads))
+        yield
+
+
+@pytest.mark.parametrize("copies", [9, 62])
+def test_a_few_bytes_of_http2_hold_little_memory(site: LabCluster, measured: Measured, copies: int) -> None:
+    holder = site.healthy()["vip_holder"]
+
+    def used_mb() -> float:
+        return sum(map(int, site.inside(holder, "ps", "-C", "nginx", "-o", "rss=").split())) / 1024
+
+    before_mb = used_mb()
+    with stalled_streams(site, 50, copies):
+        time.sleep(3)
+        each_mb = (used_mb() - before_mb) / 50
+    measured("memory that one connection holds (MB)", each_mb)
+    assert each_mb < 2.5
+    assert site.inside(holder, "systemctl", "show", "--value", "--property=MemoryMax", "nginx").strip().isdigit()
+
+
+def unanswerable_streams(site: LabCluster) -> None:
+    with stalled_streams(site, 200, 9):
+        time.sleep(20)
+
+
 def new_sessions(site: LabCluster) -> None:
     ask(site, "/cart?add=" + "x" * 30_000)
 
@@ -198,7 +242,9 @@ def test_ten_minutes_of_a_strangers_worst(site: LabCluster, measured: Measured) 
             with suppress(OSError, HTTPException):
                 attack(site)
 
+    attacks: tuple[Callable[[LabCluster], None], ...]
     attacks = (long_requests, uploads, unshared_uploads, unfinished_uploads, unread_downloads, new_sessions)
+    attacks += (unanswerable_streams,)
     try:
         with disks_filled(site, 60), fullest(site) as seen, Orders(site) as orders, ThreadPoolExecutor(9) as pool:
             running = [pool.submit(keep_at, each) for each in attacks]

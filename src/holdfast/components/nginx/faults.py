@@ -48,17 +48,17 @@ while read -r pid; do
     [ "$pid" = "$main" ] || kill -s "$1" "$pid" || [ ! -e "/proc/$pid" ]
 done < "/sys/fs/cgroup$group/cgroup.procs"
 """
-# Logged whole, 1,400 of these would take 250 MB. The last 3 % of a lab's disk are less.
+# Logged whole, 3,300 of these would take 250 MB. The last 3 % of a lab's disk are less.
 _FLOOD = """
 import contextlib, http.client, itertools, ssl, sys, time
 link = http.client.HTTPSConnection("127.0.0.1", int(sys.argv[1]), context=ssl._create_unverified_context())
 for sent in itertools.count(1):
-    link.request("GET", "/.env/" + "x-" * 30_000, headers={"User-Agent": '"' * 60_000})
+    link.request("GET", "/.env/" + "x-" * 1000, headers={"User-Agent": '"' * 37_000})
     with contextlib.suppress(ConnectionError):
         link.getresponse().read()
-    if sent == 1400:
+    if sent == 3300:
         print("flooded", flush=True)
-    time.sleep(0.01)
+    time.sleep(0.003)
 """
 _FLOODED_PERCENT = 97
 
@@ -154,7 +154,7 @@ def read_full(output: Output) -> str:
 
 def _flood(host: str) -> Injection:
     stranger = python(_FLOOD, str(HTTPS_PORT))
-    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 1,400 requests of 120 kB were sent")
+    return fill_disk(host, _FLOODED_PERCENT, stranger, "flooded", "over 3,300 requests of 39 kB were sent")
 
 
 def _expire(host: str) -> Injection:
