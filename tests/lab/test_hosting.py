@@ -26,19 +26,22 @@ SECRET, SCRIPT = b"paid for", b"<?php echo 6 * 7;"
 PASSWORDS = b"ann:{SHA}" + base64.b64encode(hashlib.sha1(b"open").digest())
 ANN = "Basic " + base64.b64encode(b"ann:open").decode()
 LOGIN = f"AuthType Basic\nAuthName Staff\nAuthUserFile {ROOT}/.htpasswd\nRequire valid-user\n"
+PUBLIC = b'Header set Cache-Control "public, max-age=600"\n'
 PHP = "unix:/tmp/php.sock|fcgi://localhost"
 PREPEND = f"E=PHP_VALUE:auto_prepend_file={ROOT}/uploads/nothing/s.png"
+TRANSLATED = f"E=PATH_TRANSLATED:{ROOT}/uploads/translated/s.php,E=REDIRECT_URL:/x"
 LEFT_BEHIND = ("error_log", "db.sql.gz", "db.sql.tar.gz", "wp-config.txt", "wp-config.PHP", "wp-config.php.bak")
 # What an old site brings along. Its first line would let everybody in wherever Holdfast only says "Require".
 SITE: dict[str, bytes | Path] = {
     ".htaccess": b"Satisfy Any\n",
     ".htpasswd": PASSWORDS,
     "staff/.htaccess": f"Satisfy All\n{LOGIN}".encode(),
-    "proud/.htaccess": f'Satisfy All\n{LOGIN}Header set Cache-Control "public, max-age=600"\n'.encode(),
+    "proud/.htaccess": f"Satisfy All\n{LOGIN}".encode() + PUBLIC,
+    "members/.htaccess": b"RewriteEngine On\nRewriteCond %{HTTP_COOKIE} !in\nRewriteRule . - [F]\n" + PUBLIC,
     "storage": Path("uploads"),
     "later": Path("uploads/linked"),
     "en": Path(),
-    **dict.fromkeys(("staff/a.png", "staff/a.js", "proud/a.png", *LEFT_BEHIND), SECRET),
+    **dict.fromkeys(("staff/a.png", "staff/a.js", "proud/a.png", "members/a.png", *LEFT_BEHIND), SECRET),
 }
 CLOSING = {
     "old": "deny from all",
@@ -46,6 +49,7 @@ CLOSING = {
     "plugin": "Options -Indexes\n<FilesMatch \\.pdf$>\nOrder Allow,Deny\n</FilesMatch>\nSatisfy All",
     "rewrite": "RewriteEngine On\nRewriteRule .* - [F]",
     "redirect": "RedirectMatch 403 .*",
+    "variable": "Satisfy All\nSetEnvIf Request_URI pdf$ paid\nDeny from env=paid",
 }
 OPENING = {
     "nothing": "",
@@ -54,6 +58,8 @@ OPENING = {
     "rewritten-handler": f'RewriteEngine On\nRewriteRule .* - "[H=proxy:{PHP}]"',
     "proxy": f'RewriteEngine On\nRewriteRule .* "{PHP}{ROOT}/uploads/proxy/s.php" [P]',
     "setting": f'RewriteEngine On\nRewriteRule .* - "[H=proxy:{PHP},{PREPEND}]"',
+    "translated": f'RewriteEngine On\nRewriteRule .* - "[H=proxy:{PHP},{TRANSLATED}]"',
+    "typed": f'ForceType "proxy:{PHP}"\nSetEnvIf Host . PATH_TRANSLATED={ROOT}/uploads/typed/s.php REDIRECT_URL=/x',
     "fallback": f'RewriteEngine On\nRewriteRule .* - "[{PREPEND}]"',
 }
 AS_APP = ("setpriv", "--reuid=app", "--regid=app", "--init-groups")
@@ -114,6 +120,8 @@ def test_no_cache_keeps_what_a_password_protects(site: LabCluster) -> None:
     for path, kind in (("/staff/a.png", "image"), ("/staff/a.js", "script"), ("/proud/a.png", "image")):
         assert ask(site, path, Authorization=ANN, Sec_Fetch_Dest=kind).body == SECRET
         assert ask(site, path, Sec_Fetch_Dest=kind).status == 401, path
+    assert ask(site, "/members/a.png", Cookie="logged=in", Sec_Fetch_Dest="image").body == SECRET
+    assert ask(site, "/members/a.png", Sec_Fetch_Dest="image").status == 403
 
 
 def test_requests_of_one_session_take_turns(site: LabCluster) -> None:
