@@ -160,6 +160,8 @@ def test_a_server_is_drained_for_one_application_only() -> None:
         ("kind: app, domains: [news", "kind: app, port: 8000, domains: [news", "port 8000 is taken by"),
         ("hosts: [a, b]", "secrets: [PORT]", "PORT is set by the layer itself; leave it out"),
         ("hosts: [a, b]", "secrets: [KEY], environment: {KEY: a}", "KEY has a value in environment already"),
+        ("hosts: [a, b]", "environment: {LD_PRELOAD: /var/lib/app/a.so}", "may name only files below /usr"),
+        ("hosts: [a, b]", "environment: {LD_LIBRARY_PATH: '/usr/lib:'}", "may name only files below /usr"),
         (", command: miniflux,", ",", "command is missing; for example: command: miniflux"),
         ("  news: {", "  rollback: {", "6:3: an application cannot be called rollback: holdfast release rollback"),
         ("  database: {}", "  postgres: {kind: database}", "kind database cannot be called postgres; take another"),
@@ -168,6 +170,13 @@ def test_a_server_is_drained_for_one_application_only() -> None:
 def test_what_would_mix_them_up_is_refused(before: str, after: str, said: str) -> None:
     assert before in TEXT
     assert said in refused(TEXT.replace(before, after))
+
+
+def test_podman_gets_no_variable_that_would_lead_it_into_the_containers_folder() -> None:
+    own = "image: registry.example.org/a, environment: {HOME: /var/lib/app, A: b}"
+    made = design(TEXT.replace("source: shop, command: python3 -m shop", own))
+    assert "HOME" not in file(made, "app@a", "/etc/holdfast/app.env")
+    assert '"--env=HOME=/var/lib/app"' in file(made, "app@a", "/etc/systemd/system/app.service")
 
 
 def test_a_path_that_is_wrong_is_told_once() -> None:

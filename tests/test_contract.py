@@ -80,6 +80,12 @@ def members(layout: str) -> Iterator[tuple[Member, tuple[Part, ...]]]:
     return iter(design(layout).parts.items())
 
 
+def test_no_command_of_root_keeps_the_environment_of_a_service() -> None:
+    bare = re.compile(r"^Exec\w+=[-@:]*\+", re.MULTILINE)
+    found = [each.name for each in house.COMPONENTS.glob("*/templates/*.j2") if bare.search(each.read_text())]
+    assert found == [], "write {{ as_root }}"
+
+
 # Probes
 
 

@@ -37,6 +37,11 @@ tell("job ended")
 OPTIONS = """\
 workers: {work: {command: python3 work.py, single: true}}, schedule: {job: {command: python3 job.py, at: "*:*:0/20"}},
         """
+# Notes who runs Python with the application's home: root's commands in its units must not.
+PLANT = """
+mkdir -p ~/ran ~/.local/lib/python3.13/site-packages
+echo 'import os; os.system("touch /var/lib/app/ran/$(id -un)")' > ~/.local/lib/python3.13/site-packages/a.pth
+"""
 # Whoever works is told with those before and after.
 TURNS = """
 SELECT before, host, round(extract(epoch FROM at - last)::numeric, 1) FROM
@@ -63,6 +68,8 @@ def test_a_worker_and_a_job_survive_their_host_and_never_run_twice(cluster: LabC
     cluster.edit("  app: {", f"  app: {{{OPTIONS}")
     cluster.holdfast("release", "-y")
     cluster.ready()
+    for host in cluster.hosts:
+        cluster.inside(host, "runuser", "-u", "app", "--", "sh", "-ec", PLANT)
     # In the middle of a job.
     while not ask(cluster, "SELECT 1 FROM ledger WHERE what = 'job began' AND at > now() - interval '3 s'"):
         time.sleep(0.5)
@@ -80,3 +87,4 @@ def test_a_worker_and_a_job_survive_their_host_and_never_run_twice(cluster: LabC
     cluster.ready()
     # Nobody else works when the host comes back.
     assert len(ask(cluster, TURNS)) == 1
+    assert cluster.inside(after, "ls", "/var/lib/app/ran").split() == ["app"]

@@ -6,7 +6,7 @@ That is for engines whose data another server has, too. The program is on every 
 from functools import partial
 
 from holdfast.model.probes import Probe, read_aside
-from holdfast.model.quoting import systemd_word
+from holdfast.model.quoting import AS_ROOT, systemd_word
 
 PROGRAM = "/usr/local/lib/holdfast/put-aside"
 
@@ -18,7 +18,7 @@ def put_aside(unit: str, user: str, folder: str, said: str, *names: str, test: s
     folder, what fails ``test`` is put aside, a program that gets a path; when that is nothing, ``names``.
     """
     words = " ".join(map(systemd_word, (unit, user, folder, said, test, *names)))
-    return f"ExecStartPre=-+{PROGRAM} {words}"
+    return f"ExecStartPre=-{AS_ROOT} INVOCATION_ID=${{INVOCATION_ID}} {PROGRAM} {words}"
 
 
 def aside(folder: str, unit: str) -> Probe:

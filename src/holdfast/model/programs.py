@@ -23,7 +23,7 @@ _IMPORT = re.compile(r"^from (holdfast[\w.]*) import (\([^)]*\)|.*)", re.MULTILI
 _LAUNCHER = """#!/bin/sh
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
 # shellcheck disable=SC2145  # The first argument completes the name of the module.
-PYTHONPATH={library} exec /usr/bin/python3 -P -B -m {start}"$@"
+PYTHONPATH={library} exec /usr/bin/python3 -P -B -s -m {start}"$@"
 """
 
 

@@ -5,6 +5,10 @@ JSON has `json.dumps`. What a text must be at all is said in `model/fields.py`.
 
 import shlex
 
+# Before a command of a unit that runs as root, outside the sandbox. With a bare "+" it would keep the service's HOME
+# and PATH, and so run what the service has put there.
+AS_ROOT = "+/usr/bin/env -i PATH=/usr/sbin:/usr/bin"
+
 
 def sh(text: str) -> str:
     """Return a text as one word of a shell script."""

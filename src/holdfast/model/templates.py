@@ -56,6 +56,7 @@ def _environment(package: str) -> Environment:
         bytecode_cache=_Compiled(package),
     )
     found.filters["sh"] = quoting.sh
+    found.globals["as_root"] = quoting.AS_ROOT
     return found
 
 

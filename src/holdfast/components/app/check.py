@@ -106,17 +106,27 @@ def _port(layer: Layer) -> tuple[Problem, ...]:
 
 
 def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield variables that would get two values."""
+    """Yield variables that would get two values, or have root load a library of the application."""
     options, given = AppOptions.of(layer), (*GIVEN, *shards(spec, layer), *caches(spec, layer))
-    for name in options.environment:
+    for name, text in options.environment.items():
+        where = ("layers", layer.name, "environment", name)
         if name in given:
-            where = ("layers", layer.name, "environment", name)
             yield Problem(where, f"{name} is set by the layer itself", "leave it out")
+        elif (
+            name.startswith("LD_") and not options.image and not all(map(_is_system_library, re.split("[: ]", text)))
+        ):
+            message = f"{name} may name only files below /usr: root's commands in the application's unit obey it, too"
+            yield Problem(where, message, f"put it into the command: env {name}=… PROGRAM")
     for name in options.secrets:
         if name in given:
             yield _at(layer, "secrets", f"{name} is set by the layer itself", "leave it out")
         elif name in options.environment:
             yield _at(layer, "secrets", f"{name} has a value in environment already", "keep one of the two")
+
+
+def _is_system_library(path: str) -> bool:
+    """A name without a slash is looked up in the system's folders."""
+    return ".." not in path and bool(re.fullmatch(r"/(usr|lib)/\S+|[\w.+-]+\.so[\d.]*|\d", path))
 
 
 def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:

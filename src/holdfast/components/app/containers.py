@@ -7,7 +7,7 @@ there at each start and keeps what it unpacked: losing that costs seconds.
 import shlex
 from collections.abc import Callable, Iterator
 
-from holdfast.components.app.environment import AUTHORITY, variables
+from holdfast.components.app.environment import AUTHORITY, inside_only, variables
 from holdfast.components.app.spec import IDS, REGISTRY_PASSWORD, AppOptions, home, ids_of, state
 from holdfast.model.component import Context
 from holdfast.model.parts import File
@@ -89,3 +89,4 @@ def container_options(context: Context) -> Iterator[str]:
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
     yield from (f"--volume={own}:{own}:U", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
     yield from (f"--env={name}" for name in variables(context))
+    yield from (sh(f"--env={name}={text}") for name, text in sorted(inside_only(context.layer).items()))

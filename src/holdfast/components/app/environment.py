@@ -1,5 +1,6 @@
 """What an application finds in its environment."""
 
+import re
 from dataclasses import replace
 
 from holdfast.components.app.spec import REGISTRY_PASSWORD, AppOptions, caches, called, port_of, shards
@@ -12,11 +13,19 @@ from holdfast.model.sql import SqlLogin, SqlTerms
 from holdfast.model.terms import CacheShardTerms, CacheTerms, LocalCacheTerms, LocalSqlTerms
 
 AUTHORITY = "/etc/holdfast/ca.crt"
+# Variables that tell podman, which runs as root, where to find programs and settings.
+_STEERING = re.compile(r"HOME|PATH|TMPDIR|(LD|XDG|CONTAINERS)_\w*")
 
 
 def secret(layer: Layer, variable: str) -> str:
     """Return the name of the generated password behind a variable."""
     return f"{called(layer)}/{variable.lower()}"
+
+
+def inside_only(layer: Layer) -> dict[str, str]:
+    """Return the variables of a container that podman itself must not have: they may name a folder of its own."""
+    options = AppOptions.of(layer)
+    return {name: text for name, text in options.environment.items() if options.image and _STEERING.fullmatch(name)}
 
 
 def variables(context: Context) -> dict[str, str]:
@@ -27,8 +36,8 @@ def variables(context: Context) -> dict[str, str]:
         **_caches(context),
         **{name: _servers(context, layer) for name, layer in shards(context.spec, context.layer).items()},
     }
-    options = AppOptions.of(context.layer)
-    own = {name: literal(text) for name, text in options.environment.items()}
+    options, inside = AppOptions.of(context.layer), inside_only(context.layer)
+    own = {name: literal(text) for name, text in options.environment.items() if name not in inside}
     own |= {name: value(secret(context.layer, name)) for name in options.secrets}
     # An engine may have further words for its address; where the user has given one of them, that holds.
     found = {name: systemd_value(text) for name, text in {**_database(context), **own, **provided}.items()}

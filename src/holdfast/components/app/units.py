@@ -84,7 +84,7 @@ def run_file(context: Context) -> str:
     layer = context.layer
     words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
     if AppOptions.of(layer).image:
-        options = " ".join(container_options(context))
+        options = literal(" ".join(container_options(context)))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}
     seen = mounts(context.spec, layer, "$directory")

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """What is run once for each release, before it is live; and for which releases that was done.
 
 before-release SETTINGS known RELEASE                  exit code 0 when it was done for that release

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """Who may log in: base-operators check|settle USER LIST
 
 The user's authorized_keys becomes a copy of the list. It is no file of the design: those are removed when the design

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """put-aside UNIT USER FOLDER SAID TEST NAME…: run before an engine starts that is worth more than all of its data.
 
 When it ended the last time with words that match SAID, what they name in FOLDER goes to FOLDER.damaged. When they

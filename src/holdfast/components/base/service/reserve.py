@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """base-reserve check|settle: room on every disk with data, taken by a file that nobody needs.
 
 When a disk is full, the file goes: engines start again, and there is time to remove something. When there is room

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """Changes of the member list. Both do nothing when it is right already.
 
 etcd-members promote OWN_URL OTHER_URL…   after a start: a learner gets its vote as soon as it has caught up

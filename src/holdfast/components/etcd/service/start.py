@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """Before etcd starts: etcd-start DATA NAME PEER_URL CLIENT_URL…
 
 A member that has data just starts. One without data asks the others (CLIENT_URLs): when they know it as a member that

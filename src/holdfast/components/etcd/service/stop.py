@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """etcd-stop OWN_URL OTHER_URL…: transfer the leadership before a member stops.
 
 Otherwise the stop costs an election of a second or two, as it does when no other member can take over.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """pki-renew: renew the certificates of this host, without its operator.
 
 Each has an issuer beside it that can sign for the same names only. A certificate that expires soon is renewed and

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """Records an application's releases in its database, and watches the locks of a migration there.
 
 migrations ENVIRONMENT USER list NAME            as JSON: the releases of an application, and when they were noted

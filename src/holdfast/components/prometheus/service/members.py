@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -Es
 """prometheus-members PROBES TEXTFILE: asks all members of this host how they are, as `holdfast status` does.
 
 PROBES: the questions, and who understands the answers. TEXTFILE: the metrics, for the node exporter.
