@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
+from holdfast.components.galera.service.archive_progress import Archived
 from holdfast.components.galera.service.decision import RESTORES, RUNS
 from holdfast.components.galera.service.restore_journal import ended_here, last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
@@ -134,6 +135,10 @@ def test_the_last_writer_says_that_its_binlog_is_archived_only_when_it_is(
     monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: {})
     restore.hold(host.facts, job)
     assert archived.read_text() == '{"since": "7.0"}'
+    lacking = {"b": Archived(reach=9, gap=True), "c": Archived(reach=None)}
+    monkeypatch.setattr(restore, "archive_binlogs", lambda *_, **__: lacking)
+    restore.hold(host.facts, job)
+    assert "incomplete" in archived.read_text()
 
 
 def choices(monkeypatch: pytest.MonkeyPatch, last: Restore | None, wanted: str) -> list[Restore]:

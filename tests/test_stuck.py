@@ -9,16 +9,18 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.galera.readings import read_member
-from holdfast.components.galera.service import stuck
+from holdfast.components.galera.service import guard, run, stuck
 from holdfast.components.galera.service.roles import role_of, server_status, should_claim
 from holdfast.components.galera.service.run import binlog_limit
 from holdfast.components.galera.service.state import MemberState, sparse
 from holdfast.components.galera.service.stuck import Act, Signs, is_spare, pausing, remedy
 from holdfast.components.galera.service.survey import long_change
 from holdfast.components.postgres.service.guard import obstacle
+from holdfast.components.postgres.service.start import remove_temporary_files
 from holdfast.host import disks
 from holdfast.host.waiting import holds_within
 from holdfast.model.probes import Output, State
+from test_galera_programs import member_a
 
 WELL = MemberState("runs", "replica", state=4, members=("a", "b", "c"))
 SLEEP = (sys.executable, "-c", "import time; time.sleep(30)")
@@ -105,6 +107,27 @@ def test_status_says_what_all_wait_for_and_no_value() -> None:
     reading = read_member(Output(0, json.dumps(sparse(replace(WELL, applying=applying))), ""))
     assert (reading.state, reading.role) == (State.DEGRADED, "replica")
     assert reading.reason == "all writes wait while it applies delete from visits"
+
+
+def test_a_backlog_that_would_fill_the_disk_is_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (guard, run):
+        monkeypatch.setattr(module, "DATA", tmp_path)
+    monkeypatch.setattr(guard, "used_percent", lambda _: 91)
+    assert guard.backlog_fault() == ""
+    (tmp_path / "gcache.page.000000").touch()
+    assert "no room" in guard.backlog_fault()
+    run.wait_for_room(member_a(tmp_path))
+    assert guard.backlog_fault() == ""
+
+
+def test_temporary_files_are_removed_only_when_postgres_has_ended(tmp_path: Path) -> None:
+    (sorts := tmp_path / "base/pgsql_tmp").mkdir(parents=True)
+    (pid := tmp_path / "postmaster.pid").touch()
+    remove_temporary_files(tmp_path)
+    assert sorts.exists()
+    pid.unlink()
+    remove_temporary_files(tmp_path)
+    assert not sorts.exists()
 
 
 def test_the_binlog_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
+from holdfast.components.galera.service.guard import PID_FILE
 from holdfast.drills.faults.machines import ROTATING_WRITES_PER_S
 from holdfast.lab import slow_disk
 from lab.cluster import LabCluster, describe
@@ -24,6 +25,28 @@ CREATE TABLE visits (url VARCHAR(40), at INT, twice INT AS (2 * at));
 INSERT INTO visits (url, at) SELECT md5(seq), seq FROM seq_1_to_3000;
 """
 RULES = "SET GLOBAL wsrep_mode = '{}', GLOBAL innodb_force_primary_key = {}"
+FAILING = (
+    "DROP TABLE missing",
+    "ALTER TABLE missing ADD n INT",
+    "ALTER TABLE orders DROP missing",
+    "CREATE TABLE orders (id INT PRIMARY KEY)",
+    "CREATE TABLE t LIKE missing",
+    "CREATE TABLE t (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES missing (id))",
+    "CREATE TABLE t (n INT)",
+    "CREATE VIEW v AS SELECT * FROM missing",
+    "CREATE VIEW v AS SELECT * FROM mysql.global_priv",
+    "CREATE DEFINER = root@localhost VIEW v AS SELECT 1",
+    "CREATE DEFINER = root@localhost TRIGGER t BEFORE INSERT ON orders FOR EACH ROW SET @a = 1",
+    "CREATE DEFINER = root@localhost PROCEDURE p() SELECT 1",
+    "CREATE DEFINER = root@localhost EVENT e ON SCHEDULE EVERY 1 DAY DO SELECT 1",
+    "DROP VIEW missing",
+    "DROP TRIGGER missing",
+    "DROP PROCEDURE missing",
+    "RENAME TABLE missing TO t",
+    "TRUNCATE missing",
+    "CREATE USER eve",
+    "SET lc_messages = de_DE; ALTER TABLE orders ADD id INT",
+)
 # As MySQL 8 writes them.
 DUMP = """-- MySQL dump 10.13  Distrib 8.4.0
 /*!40101 SET @OLD_SQL_MODE=@@SQL_MODE */;
@@ -85,6 +108,48 @@ def test_old_tables_are_named_and_converted_with_all_their_rows(site: LabCluster
     assert [as_root(site, host, counted).split() for host in site.hosts] == [["100", "1000", "1001000"]] * 3
     site.ready()
     assert site.leader("galera") == writer
+
+
+def test_a_table_that_only_the_writer_has_is_converted_with_all_its_rows(site: LabCluster) -> None:
+    writer = site.leader("galera")
+    made = "CREATE TABLE copied (n INT AUTO_INCREMENT KEY) ENGINE=MyISAM SELECT seq AS n FROM seq_1_to_50"
+    assert sql(site, f"{made}; DELETE FROM copied WHERE n = 50") == ""
+    site.inside(writer, *tool("convert"))
+    site.inside(writer, *tool("convert", "--drop-old"))
+    assert sql(site, "INSERT INTO copied VALUES ()") == ""
+    counted = "SET wsrep_sync_wait = 1; SELECT count(*), max(n) FROM copied"
+    assert [as_root(site, host, counted).split() for host in site.hosts] == [["50", "51"]] * 3
+    assert site.leader("galera") == writer
+
+
+def test_schema_changes_that_fail_everywhere_cost_no_member(site: LabCluster) -> None:
+    before = [site.inside(host, "cat", PID_FILE.as_posix()) for host in site.hosts]
+    for statement in FAILING:
+        assert "ERROR" in sql(site, statement), statement
+    sql(site, "SET sql_mode = '', wsrep_OSU_method = RSU; CREATE TABLE everywhere (id INT PRIMARY KEY)")
+    counted = "SET wsrep_sync_wait = 1; SELECT count(*) FROM everywhere"
+    assert [as_root(site, host, counted) for host in site.hosts] == ["0"] * 3
+    assert [site.inside(host, "cat", PID_FILE.as_posix()) for host in site.hosts] == before
+
+
+def test_a_member_on_which_a_schema_change_fails_is_copied_anew(site: LabCluster) -> None:
+    host = next(each for each in "cb" if each != site.leader("galera"))
+    wide = "CREATE OR REPLACE TABLE wide (id INT PRIMARY KEY, body CHAR(128));"
+    assert sql(site, wide + "INSERT INTO wide SELECT seq, sha2(seq, 512) FROM seq_1_to_50000") == ""
+    server = ("sh", "-c", f'nsenter --target="$(cat {PID_FILE})" --mount "$@"', "-")
+    with Orders(site) as orders:
+        site.inside(host, *server, "mount", "-t", "tmpfs", "-o", "size=64k", "full", "/tmp")
+        try:
+            assert (
+                sql(site, "ALTER TABLE wide ADD paid INT, ADD INDEX (body); UPDATE wide SET paid = 1 LIMIT 7") == ""
+            )
+        finally:
+            site.inside(host, *server, "umount", "--lazy", "/tmp", check=False)
+        seconds_until(lambda: site.status()["health"] != "healthy")
+        site.ready(240)
+    assert as_root(site, host, "SELECT sum(paid) FROM wide") == "7"
+    assert orders.lost == set()
+    sql(site, "DROP TABLE wide")
 
 
 def test_an_import_keeps_the_collation_and_replaces_all_at_once(site: LabCluster) -> None:

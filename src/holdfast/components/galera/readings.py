@@ -78,6 +78,8 @@ def read_archive(output: Output) -> Reading:
 
 def _backups(note: Mapping[str, Any], now: float) -> Iterator[Warned]:
     yield from status.stalled(note.get("at", 0), now)
+    if (places := note.get("places")) and not any(each["backup"] or each["why"] for each in places.values()):
+        yield Code.NO_BACKUP_YET, "there is no backup yet"
     for place, each in note.get("places", {}).items():
         if each["why"]:
             where = f"the repository on {place}"

@@ -28,6 +28,11 @@ class Archived:
     why: str = ""
     since: float = 0
 
+    @property
+    def lack(self) -> str:
+        """Why the repository cannot bring back the last transaction; "" if it can."""
+        return self.why or ("it has no backup" if self.reach is None else "binlog is missing" if self.gap else "")
+
 
 @dataclass(frozen=True, slots=True)
 class BackupRun:

@@ -74,7 +74,8 @@ def begin(session: Session, database: str, table: str) -> None:
     # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
     change = safe_form(session, database, table)
     live, old = identifier(database, table), identifier(database, beside(OLD, table))
-    session.query(f"ALTER TABLE {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
+    # IF EXISTS: what CREATE TABLE … SELECT has made of another engine is on this member only.
+    session.query(f"ALTER TABLE IF EXISTS {live} {change}, RENAME TO {old}", DATA_TIMEOUT_S)
 
 
 @contextmanager
@@ -94,16 +95,14 @@ def finish(session: Session, database: str, table: str) -> str:
     """Copy this member's rows into a new table, and put that in place. Returns a sentence. Raises Failed."""
     live, old, new = (identifier(database, each) for each in (table, beside(OLD, table), beside(NEW, table)))
     names = ask(session, "COLUMN_NAME", "COLUMNS", database, beside(OLD, table), "AND IS_GENERATED = 'NEVER'")
-    (next_id,) = ask(session, "COALESCE(AUTO_INCREMENT, 1)", "TABLES", database, beside(OLD, table))
     columns = ", ".join(map(identifier, names))
     with confined(session, database) as user, closing(Session(user=user)) as own:
-        for statement in (
-            SETTINGS,
-            f"CREATE OR REPLACE TABLE {new} LIKE {old}",
-            f"ALTER TABLE {new} AUTO_INCREMENT = {int(next_id)}",
-            f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}",  # noqa: S608
-        ):
-            own.query(statement, DATA_TIMEOUT_S)
+        own.query(SETTINGS)
+        # Not LIKE: other members may lack the old table.
+        definition = own.run(f"SHOW CREATE TABLE {old}", DATA_TIMEOUT_S)[0][1] or b""
+        head = f"CREATE TABLE {identifier(beside(OLD, table))}".encode()
+        own.run(f"CREATE OR REPLACE TABLE {new}".encode() + definition.removeprefix(head), DATA_TIMEOUT_S)
+        own.query(f"INSERT INTO {new} ({columns}) SELECT {columns} FROM {old}", DATA_TIMEOUT_S)  # noqa: S608
         (rows,) = own.query(f"SELECT count(*) FROM {new}", DATA_TIMEOUT_S)  # noqa: S608
         own.query(f"RENAME TABLE {new} TO {live}", DATA_TIMEOUT_S)
     return f"converted, with the {rows} rows that this member had"
@@ -150,7 +149,7 @@ def drop_old(session: Session) -> None:
     needed = {(of, beside(OLD, name)) for of, name in session.rows("SELECT db, name FROM holdfast.converting")}
     for database, table in session.rows("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES", 60.0):
         if table.startswith(OLD) and (database, table) not in needed:
-            session.query(f"DROP TABLE {identifier(database, table)}", DATA_TIMEOUT_S)
+            session.query(f"DROP TABLE IF EXISTS {identifier(database, table)}", DATA_TIMEOUT_S)
             print(f"{database}.{table}: dropped", flush=True)
 
 

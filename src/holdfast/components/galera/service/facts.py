@@ -27,6 +27,8 @@ FORCED = Path("/run/mysqld/forced.json")
 # second is there. Then the progress of the restore, and what the next apply says of it.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
 SEED_NOTE, SEEDED = Path("/run/galera-seed/note.json"), Path("/var/lib/galera-archive/seeded")
+# The changes that a member has received and not applied, when they outgrow the ring buffer.
+GCACHE_PAGES = "gcache.page.*"
 
 
 @dataclass(frozen=True, slots=True)

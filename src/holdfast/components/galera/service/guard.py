@@ -9,12 +9,13 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from holdfast.host.disks import DOUBT_S, SLICE_S, DiskMonitor
+from holdfast.host.disks import DOUBT_S, SLICE_S, DiskMonitor, used_percent
 from holdfast.host.errors import Failed
 from holdfast.host.peers import background
 from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 
-from .facts import DATA, Facts
+from .facts import DATA, GCACHE_PAGES, Facts
 from .peers import states
 from .roles import ServerStatus
 from .session import Session
@@ -80,7 +81,8 @@ class Guard:
         # Counted while it pauses the others only: it may lag for hours.
         held_s = (self._aside_s or 0.0) + elapsed_s if server.pauses else 0.0
         self._aside_s = held_s if server.stands_aside else None
-        return Signs(self._disk.fault(), self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
+        disk = self._disk.fault() or (backlog_fault() if server.stands_aside else "")
+        return Signs(disk, self._silent_s, self._pausing_s, self._aside_s, self._caught_up_s)
 
     def _do(self, act: Act, why: str, server: ServerStatus) -> None:
         if act is not Act.RETURN and not self._is_spare(server):
@@ -98,6 +100,14 @@ class Guard:
         arbitrators = sum(name not in facts.members for name in server.members)
         others = states(facts, [name for name in facts.others if name in server.members])
         return is_spare(facts.own, server.members, arbitrators, others.values())
+
+
+def backlog_fault() -> str:
+    """Say that the changes which wait to be applied are about to fill the disk; "" if they are not."""
+    with suppress(OSError):
+        if used_percent(DATA) >= DISK_NEARLY_FULL_PERCENT and any(DATA.glob(GCACHE_PAGES)):
+            return "its disk has no room for the changes that it has yet to apply"
+    return ""
 
 
 def server_pid() -> int | None:

@@ -97,7 +97,7 @@ def hold(facts: Facts, job: Restore) -> None:
     as_server("rm", "-f", str(LAST_VIEW))
     if job.former == facts.own:
         found = archive_binlogs(facts, job.left, relist=True)
-        lacking = [f"{repository} ({each.why})" for repository, each in found.items() if each.why]
+        lacking = [f"{repository} ({why})" for repository, each in found.items() if (why := each.lack)]
         print(f"the binlog is archived, except to {' and '.join(lacking)}" if lacking else "the binlog is archived")
         incomplete = {"what": "incomplete"} if lacking and len(lacking) == len(found) else {}
         records.write(ARCHIVED, {"since": job.since, **incomplete})
@@ -118,7 +118,7 @@ def finish(facts: Facts, job: Restore) -> None:
     as_server(TOOL, "accounts", FACTS, "apply")
     if any(each.unarchived == job.since for each in states(facts, facts.members).values()):
         in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
-        print(f"no repository took the last binlog, so --undo lacks it; the former data stay in {COPIES}/before-*")
+        print(f"no repository has all binlog, so --undo lacks some; the former data stay in {COPIES}/before-*")
     mark(job, DONE)
     as_server("rm", "-rf", "--", str(FORMER))
     print("the database runs with the restored data; the other members get a state transfer")

@@ -23,6 +23,7 @@ from .facts import (
     DATA,
     EMPTY,
     FORCED,
+    GCACHE_PAGES,
     LAST_VIEW,
     RECEIVED,
     SEED_NOTE,
@@ -128,10 +129,13 @@ def wait_for_restore(facts: Facts) -> None:
 
 def wait_for_room(facts: Facts) -> None:
     """Wait while the disk is full: the server would join, and hold up the others. Only a person can make room."""
-    # Temporary tables of a server that was killed. The next one would remove them, too.
-    (DATA / "ibtmp1").unlink(missing_ok=True)
+    # Temporary tables of a server that was killed, and the changes that it had yet to apply.
+    for path in (DATA / "ibtmp1", *DATA.glob(GCACHE_PAGES)):
+        path.unlink(missing_ok=True)
+    # Only the server may remove the copy that an interrupted ALTER TABLE has left.
+    freed_mib = sum(each.stat().st_size for each in DATA.glob("*/#sql-*.ibd")) // disks.MIB
     for _ in polls(FOREVER, 2 * POLL_S):
-        if not (why := disks.lacks_room(DATA)):
+        if not (why := disks.lacks_room(DATA, disks.ROOM_MIB - freed_mib)):
             return
         publish(facts, MemberState(BUSY, why=f"waits for room, as {why}"))
 

@@ -6,7 +6,7 @@
 3. Writes VARIABLE=hosts with a dcs member first that answers, because a starting Patroni asks only the first one.
 4. Waits during a restore, so that no member starts with the data that is being replaced.
 5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
-6. First of all, waits while the disk is full: a rewind would fail there, and Patroni would delete the data for that.
+6. Right after the first, waits while the disk is full: a rewind would fail, and Patroni would delete the data.
 """
 
 import json
@@ -101,13 +101,20 @@ def may_start(facts: Facts, dcs: Dcs) -> bool:
     return True
 
 
+def remove_temporary_files(data: Path) -> None:
+    """Remove those of a server that was killed, as its next start would: they may be what fills the disk."""
+    if not (data / "postmaster.pid").exists():
+        shutil.rmtree(data / "base/pgsql_tmp", ignore_errors=True)
+
+
 def main(path: str, variable: str, *endpoints: str) -> None:
     """Prepare the start of Patroni."""
     facts = read_facts(path)
+    remove_stale_pid_file(Path(facts.data))
+    remove_temporary_files(Path(facts.data))
     if not holds_within(lambda: not disks.lacks_room(Path(facts.data)), TIMEOUT_S, 1.0):
         sys.exit(f"not starting yet: {disks.lacks_room(Path(facts.data))}")
     until = time.monotonic() + TIMEOUT_S
-    remove_stale_pid_file(Path(facts.data))
     disable_interrupted_rewind(Path(facts.data))
     first = first_that_answers(endpoints, peers.credentials(f"{facts.tls}/dcs"))
     if first is None:
