@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holdfast.cli.common import parse_time
-from holdfast.cli.restore import refuse_unreachable, ssh_command
+from holdfast.cli.restore import refuse_irreversible, refuse_unreachable, ssh_command
 from holdfast.components.postgres.operations import read_moments
 from holdfast.components.postgres.service import recovery_target, start
 from holdfast.components.postgres.service.partial_restore import meant
@@ -51,6 +51,13 @@ def test_a_moment_without_a_zone_is_in_that_of_this_computer() -> None:
 def test_what_is_no_moment_of_the_past_is_refused(text: str, words: str) -> None:
     with pytest.raises(KnownError, match=words):
         parse_time("--to", text, NOW)
+
+
+def test_nothing_stops_while_the_backups_lack_the_present() -> None:
+    lacking = [Backups("database", "b", is_cut=True), Backups("database", "c", problem="its disk is full")]
+    with pytest.raises(KnownError, match=r"b: its archive has a gap\nc: its disk is full\n.*--without-undo"):
+        refuse_irreversible(lacking)
+    refuse_irreversible([*lacking, Backups("database", "s3")])
 
 
 def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:

@@ -80,6 +80,9 @@ def restore(
             help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
         ),
     ] = False,
+    without_undo: Annotated[
+        bool, typer.Option("--without-undo", help="Restore although the backups lack some of the present data.")
+    ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
@@ -104,7 +107,7 @@ def restore(
     if missing:
         raise UsageError(f"--missing is for files, and {layer} is not an application with files")
     asked = ("restore", "--layer", layer, *words, *((KEEP,) if keep_release else ()))
-    _restore_data(cluster, layer, asked, wanted, beside, (database, table), keep_release, yes)
+    _restore_data(cluster, layer, asked, wanted, beside, (database, table), keep_release, without_undo, yes)
 
 
 def _restore_data(
@@ -115,13 +118,14 @@ def _restore_data(
     beside: bool,
     part: tuple[str, str],
     keep_release: bool,
+    without_undo: bool,
     yes: bool,
 ) -> None:
     """Bring back all data of a layer, a ``part`` of it (a database or "", a table or ""), or a copy beside it."""
     design, engine = cluster.design, _engine(cluster.design, layer)
-    # The leader archives its newest WAL or binlog first when a copy is wanted; a restore does so by itself.
-    kept = asyncio.run(cluster.backups(thorough=beside or any(part)))
-    refuse_unreachable(wanted, [each for each in kept if each.database == layer])
+    # The leader archives its newest WAL or binlog first.
+    kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
+    refuse_unreachable(wanted, kept)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     targets = asyncio.run(cluster.search(engine, wanted, readings))
     if beside:
@@ -135,6 +139,9 @@ def _restore_data(
         fits = () if table else release_steps(cluster, engine, None, keep_release)
         _restore_part(cluster, engine, command, targets[-1], what, readings, fits, yes)
         return
+    is_led = any(readings[each].role in design.components[engine].leading.roles for each in design.of(engine))
+    if is_led and not (without_undo or targets[0].begun):
+        refuse_irreversible(kept)
     fits = release_steps(cluster, engine, targets[-1].at, keep_release)
     target, operation = restoration(design, engine, shlex.join(asked), targets, readings, cluster.without, fits)
     if guarantees := design.components[engine].rules.guarantees:
@@ -229,6 +236,14 @@ def refuse_unreachable(wanted: str, places: list[Backups]) -> None:
         raise RunError("\n".join(f"{each.place} has no backup: {each.problem}" for each in places))
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
         raise RunError(f"the oldest backup is from {local_and_utc(min(oldest))}: nothing before it can be restored")
+
+
+def refuse_irreversible(places: list[Backups]) -> None:
+    """Raise RunError when no repository has all that the running database has."""
+    if all(each.problem or each.is_cut for each in places):
+        reasons = (f"{each.place}: {each.problem or 'its archive has a gap'}" for each in places)
+        what = "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
+        raise RunError("\n".join((what, *reasons, "run holdfast backup run first, or add --without-undo")))
 
 
 def consequence(target: RecoveryTarget, layer: str) -> str:

@@ -46,8 +46,8 @@ class Backups:
 
     ``database``: what its members are called; ``place``: where the repository is. ``newest``: what was committed
     before this moment can be brought back; None when nothing can. ``gaps``: from when to when it cannot, as WAL
-    or binlog is missing. ``proven``: when it last passed a restore test.
-    ``problem``: why this is not known, or not well.
+    or binlog is missing; ``is_cut``: it is missing after ``newest``, too. ``proven``: when it last passed a restore
+    test. ``problem``: why this is not known, or not well.
     """
 
     database: str
@@ -57,6 +57,7 @@ class Backups:
     gaps: tuple[tuple[datetime, datetime], ...] = ()
     proven: datetime | None = None
     problem: str = ""
+    is_cut: bool = False
 
     @property
     def oldest(self) -> datetime | None:

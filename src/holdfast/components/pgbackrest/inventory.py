@@ -38,7 +38,8 @@ def _backups(answer: dict[str, Any], place: str) -> Backups:
     # What came after a gap that no backup has closed yet cannot be reached; the backup before it always can.
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
     gaps = tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"] if end)
-    return Backups(answer["stanza"], place, made, max(time_of(newest), made[0].ended), gaps, proven, answer["error"])
+    until, is_cut = max(time_of(newest), made[0].ended), len(gaps) < len(answer["gaps"])
+    return Backups(answer["stanza"], place, made, until, gaps, proven, answer["error"], is_cut)
 
 
 def _backup(answer: dict[str, Any]) -> Backup:

@@ -1,8 +1,8 @@
 """Pruning that a client cannot turn against the data.
 
-A client may only add files. But it can add packs of garbage and an index that says they hold blobs that exist already.
-Of such duplicates restic keeps any one, unread, and deletes the others. So the packs of a repository on this host keep
-a second name until it is certain that none of them was needed.
+A client may only add files. But it can add packs of garbage, and an index that says they hold blobs that exist
+already. Of such duplicates restic keeps any one, unread, and deletes the others. So the packs of a repository on this
+host keep a second name until it is certain that none of them was needed.
 """
 
 import shutil
