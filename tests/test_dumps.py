@@ -224,6 +224,14 @@ CREATE SCHEMA shop AUTHORIZATION joe;
     assert {"joe": None, "Joe": None} in translation.contents.changed.values()
 
 
+def test_unlogged_tables_become_logged_and_settings_of_the_database_are_named() -> None:
+    text = b"ALTER DATABASE old SET search_path TO shop;\nCREATE UNLOGGED TABLE public.a (n int);\n"
+    translation = PostgresTranslation()
+    assert run_of(translation, text + DONE) == ["CREATE TABLE public.a (n int)"]
+    assert [*translation.contents.changed.values()] == [{"search_path": None}, {"public.a": None}]
+    assert translation.contents.rows == {"public.a": 0}
+
+
 @pytest.mark.parametrize(
     ("text", "why"),
     [

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
 from lab.hosting import CHILDREN, WIKI, ask, hosted, order, sql, upload
@@ -210,6 +210,15 @@ def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_pat
     assert ask(site, "/uploads/newest").body != SECRET
     site.holdfast(*said.partition("in the backups: holdfast ")[2].split()[:5], "-y", timeout_s=600)
     assert ask(site, "/uploads/newest").body == SECRET
+
+
+def test_a_dump_that_would_fill_the_disks_is_refused(site: LabCluster, tmp_path: Path) -> None:
+    (dump := tmp_path / "dump.sql").write_text(
+        "-- MySQL dump\nCREATE TABLE t (id INT PRIMARY KEY);\n-- Dump completed\n"
+    )
+    with disks_filled(site, DISK_NEARLY_FULL_PERCENT + 1, "c"):
+        said = site.holdfast("import", str(dump), "--app", "wiki", "--replace", "-y", expect=None).stderr
+    assert "c has room for 0 MB; nothing was changed" in said
 
 
 def test_shared_files_are_backed_up_while_the_first_host_is_down(site: LabCluster) -> None:

@@ -62,6 +62,16 @@ def test_an_import_while_a_replica_is_off_costs_its_slot_and_not_the_disk(
 
 
 @pytest.mark.long
+@only("postgres", reason="`test_replicated_rows.py` has the tables that Galera does not replicate")
+def test_status_warns_of_an_unlogged_table(cluster: LabCluster) -> None:
+    leader, warning = cluster.leader("postgres"), "unlogged tables are on no replica"
+    cluster.inside(leader, *PSQL, "CREATE UNLOGGED TABLE scratch (n int)")
+    assert warning in cluster.holdfast("status").stdout
+    cluster.inside(leader, *PSQL, "DROP TABLE scratch")
+    assert warning not in cluster.holdfast("status").stdout
+
+
+@pytest.mark.long
 def test_an_apply_leads_back_from_a_full_disk(cluster: LabCluster) -> None:
     host, reserve = followers(cluster, "postgres")[0], "/var/lib/holdfast/reserve"
     cluster.inside(host, "sh", "-c", "cat /dev/zero > /root/import.csv", check=False, timeout_s=300)

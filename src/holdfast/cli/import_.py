@@ -29,7 +29,16 @@ from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.planning.saved_answers import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
-from holdfast.moving.database import Database, contents_of, converse, counts, database_of, load, open_session
+from holdfast.moving.database import (
+    Database,
+    contents_of,
+    converse,
+    counts,
+    database_of,
+    load,
+    open_session,
+    require_room,
+)
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
     OldUploads,
@@ -202,6 +211,7 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
     there, sizes = [], dict[UploadFolder, Size]()
     async with cluster.undisturbed(COMMAND) as fleet:
         if data:
+            await require_room(fleet, data.database, data.contents.size_bytes)
             async with _session(cluster, fleet, data.database) as session:
                 tables = await converse(session, data.database.dumps.present(data.database.name))
             if tables:

@@ -62,10 +62,12 @@ class Contents:
     """What a dump has, as it is read. ``rows``: how many, by table. ``changed``: what is not loaded as it is written.
 
     ``changed`` has the things that a sentence is true of: ``{"became InnoDB tables": {"orders": None}}``.
+    ``size_bytes``: of the file, unpacked.
     """
 
     rows: dict[str, int] = field(default_factory=dict)
     changed: dict[str, dict[str, None]] = field(default_factory=dict)
+    size_bytes: int = 0
 
     def note(self, sentence: str, thing: str) -> None:
         """Remember that something is not loaded as it is written."""

@@ -1,17 +1,19 @@
 """A dump comes into the database of an application, asked as that application itself: it can be nobody else there."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
+from holdfast.design.layout import data_of
 from holdfast.model.dump import Answer, Contents, DumpError, Dumps, Refusal, Talk
 from holdfast.model.errors import UsageError
 from holdfast.model.sql import SqlTerms
 from holdfast.model.terms import LocalSqlTerms
+from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.moving.source import InputFile
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import NotSentError, RefusedError, UnansweredError, WireError
@@ -26,7 +28,10 @@ DOUBTFUL = "The dump may or may not have been imported: run the same command to 
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """Where an application has its data: the layer, the way there from its hosts, its name, which is its owner's."""
+    """Where an application has its data: the layer, the way there from its hosts, its name, which is its owner's.
+
+    ``folders``: where each host of the layer keeps the data.
+    """
 
     layer: str
     hosts: tuple[str, ...]
@@ -34,6 +39,7 @@ class Database:
     name: str
     terms: SqlTerms
     dumps: Dumps
+    folders: Mapping[str, str]
 
 
 def database_of(design: Design, application: str) -> Database:
@@ -47,7 +53,8 @@ def database_of(design: Design, application: str) -> Database:
     if not terms.dumps:
         raise UsageError(f"layer {layer} cannot import dumps")
     hosts = tuple(member.host for member in members)
-    return Database(layer, hosts, routes[0].offer.port, servers[0].need.account, terms, terms.dumps)
+    folders = {each.server.host: folder for each in servers for folder in data_of(design, each.server)}
+    return Database(layer, hosts, routes[0].offer.port, servers[0].need.account, terms, terms.dumps, folders)
 
 
 def contents_of(source: InputFile, database: Database) -> Contents:
@@ -55,10 +62,30 @@ def contents_of(source: InputFile, database: Database) -> Contents:
     if not database.dumps.known(source.begin()):
         what = f"{source.path} is not a dump for layer {database.layer}"
         raise DumpError(f"{what}. That takes {database.dumps.takes}")
-    found = database.dumps.read(source.pieces())
+    sizes = list[int]()
+
+    def measured() -> Iterator[bytes]:
+        for piece in source.pieces():
+            sizes.append(len(piece))
+            yield piece
+
+    found = database.dumps.read(measured())
     if not found.rows:
         raise DumpError(f"{source.path} has no table")
-    return found
+    return replace(found, size_bytes=sum(sizes))
+
+
+async def require_room(fleet: Fleet, database: Database, dump_bytes: int) -> None:
+    """Raise DumpError if tables as large as their dump would leave a disk nearly full: all would fill together."""
+    for host in sorted(database.folders.keys() & fleet.wires.keys()):
+        done = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
+        if done.exit_code:
+            # A member that is being rebuilt has no such folder.
+            continue
+        used, available = map(int, done.stdout.split()[-2:])
+        if (room := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < dump_bytes:
+            sizes = f"the dump has {dump_bytes / 1e6:,.0f} MB, and {host} has room for {max(room, 0) / 1e6:,.0f} MB"
+            raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 
 async def open_session(fleet: Fleet, database: Database, password: str, ca: Path) -> BulkSession:

@@ -40,6 +40,7 @@ def read(pieces: Iterable[bytes]) -> Contents:
     for each in translation.steps(pieces):
         for _ in each.rows or ():
             pass
+    translation.contents.note("text is sorted by code point (Z before a) unless it has a collation", "C.UTF-8")
     return translation.contents
 
 
@@ -92,9 +93,9 @@ def _put_in_place(former: Iterable[str], refused: Iterable[str]) -> Talk[tuple[s
 
 
 def _put_aside() -> Talk[tuple[str, ...]]:
-    """Give all schemas other names; until the end everybody else sees the former ones, and waits for nothing."""
+    """Give all schemas other names; until the end everybody else sees the former ones."""
     schemas = tuple(str(row[0]) for row in _rows((yield _ask(_SCHEMAS))))
-    # A database has an extension once only: the dump brings those that it needs.
+    # A database has an extension once only: the dump brings those that it needs. Whoever uses one waits.
     for (extension,) in _rows((yield _ask(_EXTENSIONS))):
         if isinstance((yield Ask(f"DROP EXTENSION {_name(extension)} CASCADE".encode(), may_fail=True)), Refusal):
             why = f"extension {extension} belongs to the superuser, so the application cannot replace all"

@@ -11,8 +11,10 @@ from holdfast.model.dump import Contents, DumpError, Statement
 _PART = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
 _NAME = rb"((?:" + _PART + rb"\.)?" + _PART + rb")"
 _TABLE = re.compile(
-    rb"(?:CREATE\s+(?:UNLOGGED\s+)?TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _NAME, re.IGNORECASE
+    rb"(?:CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _NAME, re.IGNORECASE
 )
+_UNLOGGED = re.compile(rb"CREATE\s+UNLOGGED\s+(?=\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME + rb")", re.IGNORECASE)
+_SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _PART + rb"\s+SET\s+(\S+)", re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _SCHEMA = re.compile(rb"CREATE\s+SCHEMA\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME, re.IGNORECASE)
@@ -95,6 +97,11 @@ class Translation:
 
     def _kept(self, statement: Statement) -> Statement | None:
         text, words = statement.text, first_words(statement.text)
+        if found := _SETTING.match(text):
+            self.contents.note("left out, as settings of the old database", _text(found[1]))
+        if found := _UNLOGGED.match(text):
+            self.contents.note("unlogged no longer, as a switchover would empty it", _text(found[1]))
+            return self._kept(Statement(b"CREATE " + text[found.end() :], statement.line))
         if _STATISTICS.match(text) or words in _SILENT or words.partition(" ")[0] in _OF_TRANSACTION:
             return None
         if words in _LEFT_OUT or words.partition(" ")[0] in _LEFT_OUT:

@@ -1,13 +1,17 @@
 """What the answers of its probes mean."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State, object_in
-from holdfast.model.warnings import Code, by_code
+from holdfast.model.warnings import Code, Warned, by_code
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
 _UNPATCHED = "one of Holdfast's patches does not fit this version of Patroni, so "
+_UNLOGGED = (
+    "unlogged tables are on no replica and in no backup, and a switchover empties them; SELECT relname FROM pg_class "
+    "WHERE relpersistence = 'u' finds them, and ALTER TABLE … SET LOGGED keeps their rows"
+)
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
 
 
@@ -31,9 +35,15 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
         _role(own),
         reason,
         _facts(own, cluster) | _shares(hindrance),
-        warnings=by_code((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ())),
+        warnings=by_code(_warnings(own, hindrance)),
         remedy=_remedy(own, hindrance, patronictl) if reason else "",
     )
+
+
+def _warnings(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> Iterator[Warned]:
+    yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ()))
+    if hindrance.get("has_unlogged") and _role(own) == "leader":
+        yield Code.TABLE_UNLOGGED, _UNLOGGED
 
 
 def _held(answer: Mapping[str, Any]) -> Reading:
