@@ -69,6 +69,14 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     return made
 
 
+def test_the_schedule_leaves_out_an_update_that_would_remove_a_package(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    said = {"ssl=2": "Inst ssl [1] (2 Debian [all])\n", "toy=2": "Remv other [1]\nInst toy [1] (2 Debian [all])\n"}
+    monkeypatch.setattr(commands, "output", lambda argv, _: "".join(said.get(each, "") for each in argv))
+    assert [each.pinned for each in apt.feasible(apt.resolve(list(said)))] == ["ssl=2"]
+
+
 def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> None:
     assert host.patch() == Outcome("", patch_steps.UNTOUCHED, False)
     words = ("--download-only", "switchover", "INSTALL", "systemctl stop", "systemctl start")

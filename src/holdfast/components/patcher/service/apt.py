@@ -97,13 +97,33 @@ def resolve(pinned: Sequence[str]) -> tuple[Update, ...]:
     return read_updates(text.splitlines())
 
 
-def prepare(updates: Sequence[Update]) -> None:
-    """Download the new versions and keep the present ones, while the host still serves. Raises Failed."""
+def feasible(updates: tuple[Update, ...]) -> tuple[Update, ...]:
+    """Return these updates, less those that would remove a package or bring a kernel without room. Raises Failed."""
+    with suppress(Failed):
+        _require_feasible(updates)
+        return updates
+    pinned = []
+    for each in (each for each in updates if each.old and each.new):
+        try:
+            _require_feasible(resolve([each.pinned]))
+            pinned.append(each.pinned)
+        except Failed as error:
+            say(f"leaving out {each.name}: {error}")
+    return resolve(pinned)
+
+
+def _require_feasible(updates: Sequence[Update]) -> None:
     if removed := [each.name for each in updates if not each.new]:
         raise Failed(f"the updates would remove {', '.join(removed)}; apt-mark hold PACKAGE leaves an update out")
-    recover()
     if any(_KERNEL.fullmatch(each.name) and not each.old for each in updates):
+        recover()
         make_room_for_kernel()
+
+
+def prepare(updates: Sequence[Update]) -> None:
+    """Download the new versions and keep the present ones, while the host still serves. Raises Failed."""
+    _require_feasible(updates)
+    recover()
     if updates:
         say("downloading the updates, and keeping the former versions")
         commands.output((*INSTALL, "--download-only", "--", *(each.pinned for each in updates)), DOWNLOAD_S)

@@ -93,7 +93,7 @@ def _begin(facts: Facts, given: GivenOrder, last: Turn) -> Turn:
     """Do all that interrupts nobody, and return the new turn; the last one when there is nothing to do."""
     order = given.order
     earlier = last.updates if order.back or last.unfinished else ()
-    fresh = () if order.back else pending().updates if order.scheduled else apt.resolve(order.pinned)
+    fresh = () if order.back else apt.feasible(pending().updates) if order.scheduled else apt.resolve(order.pinned)
     if not (earlier or fresh or last.unfinished or restarts.outdated() or restarts.reboot_reason()):
         return last
     updates = merged(earlier, fresh)
