@@ -94,6 +94,16 @@ def test_the_run_lines_of_a_containerfile_are_not_root_on_the_server(roomy: LabC
     assert re.search(r"root is [1-9]\d{5}", said), said
 
 
+def test_podman_follows_no_link_of_a_container(roomy: LabCluster) -> None:
+    deploy(roomy, "container", "poll")
+    host, own, view = min(roomy.hosts), "/var/lib/app-container", "/run/app-folders/app-container/volume"
+    run = ("/usr/local/lib/holdfast/app-container-run", "/opt/holdfast/app-container/current")
+    roomy.inside(host, "touch", f"{own}/restored")
+    roomy.inside(host, *run, "sh", "-ec", f"cd {own}; echo kept > restored; ln -sfn /etc out; ln -sf restored in")
+    assert roomy.inside(host, *run, "cat", f"{own}/in").strip() == "kept"
+    assert "symbolic links" in roomy.inside(host, "sh", "-c", f"ls {view}/out/passwd 2>&1", check=False)
+
+
 def test_visitors_notice_no_release_of_a_container(roomy: LabCluster, measured: Measured) -> None:
     deploy(roomy, "container", "poll")
     source = roomy.folder / "container" / "poll.py"

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Callable, Iterator
 
 from holdfast.components.app.environment import AUTHORITY, inside_only, variables
-from holdfast.components.app.spec import IDS, REGISTRY_PASSWORD, AppOptions, home, ids_of, state
+from holdfast.components.app.spec import IDS, PINNED, REGISTRY_PASSWORD, AppOptions, called, home, ids_of, state
 from holdfast.model.component import Context
 from holdfast.model.parts import File
 from holdfast.model.quoting import sh
@@ -78,6 +78,11 @@ def container_command(context: Context, name: str, command: str) -> str:
     return " ".join((PODMAN, "run", *container_options(context), *map(sh, words)))
 
 
+def linkless(layer: Layer) -> str:
+    """Return where an application's own folder is mounted with ``nosymfollow``."""
+    return f"{PINNED}/{called(layer)}/volume"
+
+
 def container_options(context: Context) -> Iterator[str]:
     """Yield how every container of an application is run. The unit has the values of its environment."""
     own = state(context.layer)
@@ -87,6 +92,8 @@ def container_options(context: Context) -> Iterator[str]:
     yield from (f"--{kind}=0:{first}:{IDS}" for kind in ("uidmap", "gidmap"))
     # Enough for images that begin as root, prepare their files and go on as somebody else.
     yield from ("--cap-drop=all", f"--cap-add={','.join(CAPABILITIES)}", "--security-opt=no-new-privileges")
-    yield from (f"--volume={own}:{own}:U", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
+    yield from (f"--volume={own}:{own}", f"--volume={AUTHORITY}:{AUTHORITY}:ro")
+    # The same folder once more, only to have it given to the image's user.
+    yield f"--volume={linkless(context.layer)}:/run/holdfast-owned:U"
     yield from (f"--env={name}" for name in variables(context))
     yield from (sh(f"--env={name}={text}") for name, text in sorted(inside_only(context.layer).items()))

@@ -2,10 +2,11 @@
 
 import shlex
 
-from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options
+from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options, linkless
 from holdfast.components.app.php import mounts
 from holdfast.components.app.recipes import INSTALLED
 from holdfast.components.app.spec import (
+    PINNED,
     AppOptions,
     called,
     directory,
@@ -27,7 +28,6 @@ from holdfast.model.terms import SharedFolderTerms
 
 # So long after a switch the old site has told its workers to end.
 NOTICED_S = 3
-PINNED = "/run/app-folders"
 
 
 def unit_file(context: Context, name: str, command: str, **words: object) -> str:
@@ -49,7 +49,6 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
         image_check=IMAGE_CHECK,
-        folders=folders(context.spec, layer),
         mounts=mounts(context.spec, layer, f"{home(layer)}/current"),
         pins=_pins(context),
         pin=_pin_program(layer),
@@ -83,13 +82,13 @@ def run_file(context: Context) -> str:
     """Return the program that runs one command with the application's user, environment and programs."""
     layer = context.layer
     words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
+    words |= {"pin": _pin_program(layer)}
     if AppOptions.of(layer).image:
         options = literal(" ".join(container_options(context)))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}
     seen = mounts(context.spec, layer, "$directory")
-    words |= {"pins": _pins(context), "pin": _pin_program(layer)}
-    return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, **words)
+    return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, pins=_pins(context), **words)
 
 
 def _pins(context: Context) -> dict[str, str]:
@@ -107,9 +106,13 @@ def _pin_program(layer: Layer) -> str:
 
 def pins_file(context: Context) -> tuple[File, ...]:
     """Return the program that takes hold of those folders, if there are any."""
-    name, pins = called(context.layer), _pins(context)
-    text = render(__package__, "mounts.sh.j2", name=name, pins=pins, pinned=f"{PINNED}/{name}")
-    return (File(_pin_program(context.layer), text, mode=0o755),) if pins else ()
+    layer, pins = context.layer, _pins(context)
+    words = {"name": called(layer), "pinned": f"{PINNED}/{called(layer)}"}
+    if AppOptions.of(layer).image:
+        own = {"own": state(layer), "view": linkless(layer), "folders": folders(context.spec, layer)}
+        return (File(_pin_program(layer), render(__package__, "volume.sh.j2", **words, **own), mode=0o755),)
+    text = render(__package__, "mounts.sh.j2", pins=pins, **words)
+    return (File(_pin_program(layer), text, mode=0o755),) if pins else ()
 
 
 def shared_program(context: Context) -> str:
