@@ -229,6 +229,19 @@ def unanswerable_streams(site: LabCluster) -> None:
         time.sleep(20)
 
 
+def long_names(site: LabCluster) -> None:
+    with connection(site) as link:
+        for _ in range(50):
+            link.request("GET", f"/uploads/{secrets.token_hex(500)}", headers={"Host": SHOP})
+            link.getresponse().read()
+
+
+def test_names_that_are_too_long_leave_nothing_in_the_logs_of_bricks(site: LabCluster) -> None:
+    long_names(site)
+    found = (site.inside(host, "grep", "-rl", "name too long", "/var/log/glusterfs", check=False) for host in "abc")
+    assert set(found) == {""}
+
+
 def new_sessions(site: LabCluster) -> None:
     ask(site, "/cart?add=" + "x" * 30_000)
 
@@ -244,7 +257,7 @@ def test_ten_minutes_of_a_strangers_worst(site: LabCluster, measured: Measured) 
 
     attacks: tuple[Callable[[LabCluster], None], ...]
     attacks = (long_requests, uploads, unshared_uploads, unfinished_uploads, unread_downloads, new_sessions)
-    attacks += (unanswerable_streams,)
+    attacks += (unanswerable_streams, long_names)
     try:
         with disks_filled(site, 60), fullest(site) as seen, Orders(site) as orders, ThreadPoolExecutor(9) as pool:
             running = [pool.submit(keep_at, each) for each in attacks]

@@ -25,7 +25,8 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(200, [json.dumps(dict(self.headers)).encode()])
         elif path == "/files":
             # What it says about itself is asked for; the text is another one each time.
-            self.answer(200, [b"%d\n" % time.monotonic_ns()], ("Cache-Control", query.replace("+", " ")))
+            headers = (("Content-Type", "text/css"), ("Cache-Control", query.replace("+", " ")))
+            self.answer(200, [b"%d\n" % time.monotonic_ns()], *headers)
         elif path == "/events":
             self.answer(200, pings(query))
         elif path == "/late":

@@ -68,6 +68,8 @@ OPTIONS = {
     "performance.cache-invalidation": "on",
     "performance.md-cache-timeout": "60",
     "storage.reserve": str(100 - UPLOADS_REFUSED_PERCENT),
+    # A brick logs every name that is too long, 7 kB each, to the database's disk. Clients log to the journal.
+    "diagnostics.brick-log-level": "CRITICAL",
     # What a dead host had locked is free after 6 s; by default others wait for it for 40 s.
     "server.keepalive-time": "3",
     "server.keepalive-interval": "1",
