@@ -16,6 +16,7 @@ from holdfast.components.galera.service.catalog import (
     base_of,
     binlogs_after,
     history_at,
+    is_cut,
     lacks_binlog,
     reach_of,
 )
@@ -88,6 +89,12 @@ def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
     found: Any = listing("b", kept, "")
     assert (found["gaps"], found["newest"], len(found["backups"])) == ([(140, 200)], 230, 2)
     assert listing("b", [], "")["problem"] == "no backup yet"
+
+
+def test_binlog_that_goes_on_behind_a_gap_is_cut() -> None:
+    base = full(100, 5)
+    assert not is_cut([base, log(3, 9, 110), log(9, 12, 120)], base)
+    assert is_cut([base, log(3, 9, 110), log(10, 12, 120)], base)
 
 
 def test_a_backup_is_due_once_a_day_and_when_log_is_missing() -> None:

@@ -120,8 +120,9 @@ def test_no_cache_keeps_what_a_password_protects(site: LabCluster) -> None:
     for path, kind in (("/staff/a.png", "image"), ("/staff/a.js", "script"), ("/proud/a.png", "image")):
         assert ask(site, path, Authorization=ANN, Sec_Fetch_Dest=kind).body == SECRET
         assert ask(site, path, Sec_Fetch_Dest=kind).status == 401, path
-    assert ask(site, "/members/a.png", Cookie="logged=in", Sec_Fetch_Dest="image").body == SECRET
-    assert ask(site, "/members/a.png", Sec_Fetch_Dest="image").status == 403
+    for kind in ("image", "script"):
+        assert ask(site, "/members/a.png", Cookie="logged=in", Sec_Fetch_Dest=kind).body == SECRET
+        assert ask(site, "/members/a.png", Sec_Fetch_Dest=kind).status == 403
 
 
 def test_requests_of_one_session_take_turns(site: LabCluster) -> None:
@@ -180,6 +181,9 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
         assert found.split() == []
     assert "denied" in sql(site, "SELECT * FROM app_wiki.pages")
     assert "denied" in sql(site, "SELECT * FROM mysql.global_priv")
+    # The writer would refuse these for their definer, but the other members would obey.
+    for thing in ("VIEW stolen AS SELECT 1", "TRIGGER stolen BEFORE INSERT ON orders FOR EACH ROW SET @a = 1"):
+        assert "command denied" in sql(site, f"CREATE DEFINER = root@localhost {thing}")
     assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
     assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
 

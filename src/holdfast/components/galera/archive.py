@@ -86,6 +86,7 @@ def _backups(database: str, answer: dict[str, Any]) -> Backups:
         gaps=tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"]),
         proven=time_of(answer["proven"]) if answer["proven"] else None,
         problem=answer["problem"],
+        is_cut=answer.get("is_cut", False),
     )
 
 

@@ -22,7 +22,7 @@ from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, is_backup_due, retry_at
 
 from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
-from .catalog import Entry, reach_of, restorable_until
+from .catalog import Entry, is_cut, reach_of, restorable_until
 from .facts import DATA, SOCKET, USER, Facts, facts_for_root
 from .peers import state_of
 from .roles import SYNCED, archivist
@@ -206,6 +206,7 @@ def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str
         "backups": fulls,
         "newest": spans[-1][1] if spans else 0,
         "gaps": [(end, begin) for (_, end), (begin, _) in pairwise(spans) if end < begin],
+        "is_cut": bool(fulls) and is_cut(own, fulls[-1]),
         "proven": progress().proofs.get(repository, RestoreTest()).proven,
     }
 

@@ -107,6 +107,12 @@ def restorable_until(catalog: Iterable[Entry], base: Entry) -> float:
     return max([base.ended, *(each.begun for each in binlogs_after(catalog, base, base.after)[-1:])])
 
 
+def is_cut(catalog: Sequence[Entry], base: Entry) -> bool:
+    """Tell whether the binlog behind a backup has a gap, and goes on after it."""
+    reach = max((base.after, *(each.upto for each in binlogs_after(catalog, base, base.after))))
+    return any(each.history == base.history and each.after > reach for each in catalog)
+
+
 def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, number: int) -> bool:
     """Tell whether a target may include transactions after ``number``, where the binlog behind a backup ends."""
     if target.before:

@@ -10,6 +10,7 @@ import shutil
 import sys
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
@@ -20,6 +21,7 @@ from holdfast.host.waiting import FOREVER, polls
 
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by
 from .facts import (
+    COPIES,
     DATA,
     EMPTY,
     FORCED,
@@ -76,6 +78,7 @@ def main(facts: Facts) -> None:
     wait_for_restore(facts)
     wait_for_room(facts)
     publish(facts, starting)
+    keep_unreplicated(DATA)
     make_whole(DATA)
     reset_replication(DATA)
     cluster, position = recovered()
@@ -150,6 +153,21 @@ def starting_words(failed: int) -> str:
     if failed < TOO_OFTEN:
         return "starts, and gets what it lacks from the others"
     return f"exits soon after each start, {failed} times in a row now"
+
+
+def keep_unreplicated(data: Path) -> None:
+    """Save the MyISAM and Aria tables of a member that was voted out: its SST would delete the only copy."""
+    state = data / "grastate.dat"
+    if not state.exists() or NO_CLUSTER not in state.read_text():
+        return
+    for table in (each for each in data.glob("[!.]*/*.M[AY]D") if each.parent.name not in ("mysql", "sys")):
+        folder = data / COPIES.name / f"unreplicated-{state.stat().st_mtime:.0f}" / table.parent.name
+        folder.mkdir(parents=True, exist_ok=True)
+        for path in table.parent.glob(f"{table.stem}.*"):
+            with suppress(FileExistsError):
+                (folder / path.name).hardlink_to(path)
+        files.flush(folder)
+        print(f"only this member has the rows of {table.stem}: its files are kept in {folder}", flush=True)
 
 
 def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
