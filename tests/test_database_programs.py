@@ -134,6 +134,14 @@ def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
     ]
 
 
+def test_a_role_gets_and_loses_its_connection_limit() -> None:
+    role = roles.Role("app", "secret", "LOGIN", connection_limit=160)
+    there = roles.Catalogue(replica=False, roles={"app": roles.verifier("secret", b"salt")}, owners={}, open=[])
+    assert roles.statements(role, there) == ['ALTER ROLE "app" CONNECTION LIMIT 160;']
+    assert roles.is_right([role], limited := replace(there, limits={"app": 160}))
+    assert not roles.is_right([replace(role, connection_limit=-1)], limited)
+
+
 def test_parameters_are_tried_as_all_files_have_them(tmp_path: Path) -> None:
     for name, own in (("dynamic", {"jit": "on", "port": "1"}), ("restart", {"port": "2"})):
         (tmp_path / name).write_text(json.dumps({"postgresql": {"parameters": own}}))

@@ -33,7 +33,7 @@ def postgres_has(monkeypatch: pytest.MonkeyPatch, sent: list[str], *names: str) 
         if "to_regclass" in text:
             return "t" if values["whole"] in names else "f"
         if text.endswith(postgres.TABLES):
-            return postgres.SPLIT.join(("public", "orders", "public.orders"))
+            return "public,orders,public.orders"
         if data == LIVE and text and not text.startswith("\\pset"):
             sent.append(text)
         return ""

@@ -188,12 +188,6 @@ def accounts(context: Context) -> tuple[str, ...]:
     return tuple(sorted({ACCOUNT, *context.accounts, *((REPLICATOR,) if context.spec.sites else ())}))
 
 
-def restricted(context: Context) -> list[str]:
-    """Return who may create no trigger and no view. A single application has nobody to steal from."""
-    trusted = (REPLICATOR, *GaleraOptions.of(context.layer).triggers_and_views)
-    return [each for each in accounts(context) if each not in trusted and len(set(context.accounts)) > 1]
-
-
 def certificates(host: str, unit: str, effect: Effect) -> Iterable[Part]:
     """Return what a member shows to clients, and by what members know each other."""
     for folder, authority, own in (
@@ -252,7 +246,6 @@ def _facts(context: Context) -> str:
         "seen": f"/var/lib/{SEEN_FOLDER}/seen.json",
         "ended": f"/var/lib/{SEEN_FOLDER}/ended.json",
         "accounts": ACCOUNTS,
-        "restricted": restricted(context),
         "parameters": PARAMETERS,
         "domain": domain_of(context.spec),
         "report": report_of(context),

@@ -24,10 +24,6 @@ _THINGS = {
     "OTHER ENGINE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE ENGINE <> 'InnoDB' AND TABLE_SCHEMA = ",
     "TABLE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND TABLE_SCHEMA = ",
 }
-_TRUST = (
-    "whoever may create triggers or views can read the databases of all applications. To allow it, write "
-    "triggers_and_views: [{}] in the database's layer, and run holdfast apply"
-)
 
 
 def known(begin: bytes) -> bool:
@@ -78,12 +74,7 @@ def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tup
         verb, what = words(batch.text)
         if verb == "SET" or what in CODE:
             code.append(batch)
-        try:
-            yield Ask(batch.text, batch.line, may_fail=verb == "SET")
-        except DumpError as error:
-            if what in ("TRIGGER", "VIEW") and "command denied" in str(error):
-                raise DumpError(f"{error}\n{_TRUST.format(database)}") from None
-            raise
+        yield Ask(batch.text, batch.line, may_fail=verb == "SET")
     return _put_in_place(database, translation.collation, code, replace)
 
 

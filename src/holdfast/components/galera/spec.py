@@ -37,11 +37,6 @@ class GaleraOptions(Options):
         default="",
         description="One of the layer's hosts that only votes and keeps no data, so a small server will do.",
     )
-    triggers_and_views: tuple[str, ...] = Field(
-        default=(),
-        description="With several applications: the databases (app, app_NAME) whose owners may create triggers and "
-        "views. Galera lets such an owner read all other databases.",
-    )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further variables of MariaDB, by name; they win over the defaults."
     )
@@ -92,15 +87,9 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a database of which nobody makes backups, and applications that can read all others."""
-    found, where = [], f"layers.{layer.name}"
-    if not spec.of_kind("backup"):
-        what = "the database is in no backup: what somebody deletes is gone on all of its servers"
-        found.append(Finding(what, where, "add backup: {} under layers"))
-    if (trusted := GaleraOptions.of(layer).triggers_and_views) and spec.of_kind("app")[1:]:
-        what = f"whoever takes over {' or '.join(trusted)} can read and change the databases of all applications"
-        found.append(Finding(what, f"{where}.triggers_and_views", "give it a cluster of its own"))
-    return tuple(found)
+    """Name a database of which nobody makes backups."""
+    what = "the database is in no backup: what somebody deletes is gone on all of its servers"
+    return () if spec.of_kind("backup") else (Finding(what, f"layers.{layer.name}", "add backup: {} under layers"),)
 
 
 def outage(context: Context, loss: Loss) -> Outage:

@@ -12,7 +12,6 @@ from holdfast.components.postgres.names import (
     DATA,
     NAMESPACE,
     PATCHES,
-    Names,
     api_url,
     names_of,
     own_names,
@@ -36,7 +35,7 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.programs import digest, launcher, package
-from holdfast.model.rotation import Phase, new
+from holdfast.model.rotation import new
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
@@ -236,7 +235,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
         ),
         File(names.dynamic, _json(at_once)),
         File(names.restart, _json(at_restart)),
-        File.private(names.roles, _roles(names, accounts(context), context.spec.rotation), "postgres"),
+        File.private(names.roles, _roles(context), "postgres"),
         _patches(),
         systemd_drop_in(names.unit, _drop_in(context)),
     )
@@ -305,18 +304,19 @@ def _clients(context: Context) -> list[str]:
     return sorted({context.host.address, *(context.spec.host(name).address for name in hosts)})
 
 
-def _roles(names: Names, owners: tuple[str, ...], rotation: Phase) -> str:
+def _roles(context: Context) -> str:
+    names, owners, rotation = own_names(context), accounts(context), context.spec.rotation
+    # One of several applications leaves the others a fifth.
+    limit = max_connections(PostgresOptions.of(context.layer)) * 4 // 5 if len(set(context.accounts)) > 1 else -1
+    owner = {"attributes": "LOGIN", "connection_limit": limit}
     roles = [
         {"name": "replicator", "password": value(f"{names.secrets}/replicator"), "attributes": "LOGIN REPLICATION"},
         {"name": "rewinder", "password": value(f"{names.secrets}/rewinder"), "attributes": "LOGIN"},
-        *(
-            {"name": each, "password": value(f"{names.secrets}/{each}"), "attributes": "LOGIN", "database": each}
-            for each in owners
-        ),
+        *({"name": each, "password": value(f"{names.secrets}/{each}"), "database": each, **owner} for each in owners),
     ]
     for each in owners if rotation.overlaps else ():
         password = value(new(f"{names.secrets}/{each}"))
-        roles.append({"name": stand_in(each), "password": password, "attributes": "LOGIN", "acts_as": each})
+        roles.append({"name": stand_in(each), "password": password, "acts_as": each, **owner})
     return _json({"roles": roles})
 
 

@@ -1,13 +1,8 @@
-"""Databases, their owners, and the tables of time zones: galera-tool accounts FACTS apply|check|restored
-
-Galera replicates CREATE TRIGGER and CREATE VIEW before it checks their DEFINER. The writer refuses a foreign one, but
-the other members obey: whoever has one of these privileges can act as any user there.
-"""
+"""Databases, their owners, and the tables of time zones: galera-tool accounts FACTS apply|check"""
 
 import os
 import re
 import sys
-from collections.abc import Collection
 from contextlib import closing
 from hashlib import sha1
 
@@ -28,13 +23,6 @@ NOT_READY, ATTEMPTS = 1047, 5
 # The other site reads the binlog, and makes dumps.
 REPLICATOR = "holdfast_site"
 REPLICATION = "REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, TRIGGER, EVENT"
-DEFINING = "CREATE VIEW, TRIGGER"
-# All other privileges that a database has.
-USUAL = (
-    "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, REFERENCES, INDEX, ALTER, CREATE TEMPORARY TABLES, LOCK TABLES, "
-    "EXECUTE, SHOW VIEW, CREATE ROUTINE, ALTER ROUTINE, SHOW CREATE ROUTINE, EVENT, DELETE HISTORY"
-)
-WITH_TRIGGERS = "SELECT DISTINCT TRIGGER_SCHEMA FROM information_schema.TRIGGERS"
 # Each member loads its own: these tables are not replicated.
 TIME_ZONES = ("mariadb-tzinfo-to-sql", "--skip-write-binlog", "/usr/share/zoneinfo")
 
@@ -44,7 +32,7 @@ def hashed(password: str) -> str:
     return "*" + sha1(sha1(password.encode()).digest()).hexdigest().upper()  # noqa: S324
 
 
-def statements(name: str, *passwords: str, is_restricted: bool) -> tuple[str, ...]:
+def statements(name: str, *passwords: str) -> tuple[str, ...]:
     """Return what gives a user a database of the same name, and two beside it for imports."""
     user = f"{quoted(name)}@'%'"
     # Two during a rotation.
@@ -56,8 +44,7 @@ def statements(name: str, *passwords: str, is_restricted: bool) -> tuple[str, ..
         f"CREATE USER IF NOT EXISTS {user} {proof}",
         f"ALTER USER {user} {proof}",
         *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else ()),
-        *(f"GRANT {USUAL if is_restricted else 'ALL'} ON `{each}`.* TO {user}" for each in patterns(name)),
-        *(f"REVOKE {DEFINING} ON `{each}`.* FROM {user}" for each in patterns(name) if is_restricted),
+        *(f"GRANT ALL PRIVILEGES ON `{each}`.* TO {user}" for each in patterns(name)),
     )
 
 
@@ -67,12 +54,12 @@ def patterns(name: str) -> tuple[str, ...]:
     return own, f"{own}-import", f"{own}-replaced"
 
 
-def missing(session: Session, wanted: dict[str, list[str]], restricted: Collection[str]) -> list[str]:
+def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
     """Return the accounts that are not as they should be. Raises Failed."""
     proof = "JSON_EXTRACT(Priv, '$.authentication_string', '$.auth_or')"
     rows = session.query(f"SELECT CONCAT(User, ' ', {proof}) FROM mysql.global_priv WHERE Host = '%'", TIMEOUT_S)  # noqa: S608
     databases = session.query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA", TIMEOUT_S)
-    grants = session.rows("SELECT User, Db, Trigger_priv FROM mysql.db WHERE Host = '%'", TIMEOUT_S)
+    grants = session.query("SELECT CONCAT(User, ' ', Db) FROM mysql.db WHERE Host = '%'", TIMEOUT_S)
     known = {
         user: set(re.findall(r"\*[0-9A-F]{40}", proof)) for user, _, proof in (row.partition(" ") for row in rows)
     }
@@ -81,7 +68,7 @@ def missing(session: Session, wanted: dict[str, list[str]], restricted: Collecti
         for name, each in wanted.items()
         if known.get(name) != set(map(hashed, each))
         or name not in databases
-        or not {(name, pattern, "N" if name in restricted else "Y") for pattern in patterns(name)} <= {*grants}
+        or not {f"{name} {pattern}" for pattern in patterns(name)} <= {*grants}
     ]
 
 
@@ -104,32 +91,26 @@ def wait_for_server(facts: Facts) -> None:
 
 
 def main(facts: Facts, session: Session, act: str) -> None:
-    """Make the accounts, or check them and exit with 1 if one is missing. Raises Failed."""
+    """Make the accounts, or check them and exit with 1 if one is missing."""
     wanted = records.read(dict[str, list[str]], facts.accounts)
     if act == "check":
-        sys.exit(1 if missing(session, wanted, facts.restricted) or not has_time_zones(session) else 0)
+        sys.exit(1 if missing(session, wanted) or not has_time_zones(session) else 0)
     for attempt in reversed(range(ATTEMPTS)):
         wait_for_server(facts)
         try:
-            # Without that privilege of its owner, a trigger makes every write to its table fail.
-            in_use = sorted({*facts.restricted} & {*session.query(WITH_TRIGGERS, TIMEOUT_S)})
-            provide(session, wanted, {*facts.restricted} - {*in_use})
+            provide(session, wanted)
             break
         except SqlError as error:
             if error.code != NOT_READY or not attempt:
                 raise
-    # A restore must come to its end; the next plan shows this step again.
-    if in_use and act == "apply":
-        way = f"drop them, or write triggers_and_views: [{', '.join(in_use)}] in the database's layer"
-        raise Failed(f"{' and '.join(in_use)} has triggers, by which its owner can read all other databases: {way}")
 
 
-def provide(session: Session, wanted: dict[str, list[str]], restricted: Collection[str]) -> None:
+def provide(session: Session, wanted: dict[str, list[str]]) -> None:
     """Make what is missing. Raises Failed."""
     if not has_time_zones(session):
         commands.pipe(TIME_ZONES, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S).checked()
-    for name in missing(session, wanted, restricted):
-        for statement in statements(name, *wanted[name], is_restricted=name in restricted):
+    for name in missing(session, wanted):
+        for statement in statements(name, *wanted[name]):
             session.query(statement, timeout_s=20.0)
 
 

@@ -1,5 +1,7 @@
 """Partial restore: one table or database of a restored copy is loaded into production, with its owner's rights."""
 
+import csv
+import io
 import os
 import re
 import tempfile
@@ -61,8 +63,6 @@ JOIN pg_namespace ON pg_namespace.oid = extnamespace
 WHERE nspname IN ('public', 'pg_catalog') AND extname <> 'plpgsql'
 AND NOT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = extname AND trusted);
 """
-# Separates the columns of a result: no name contains it.
-SPLIT = "\x1f"
 
 
 def restore_database(copy: Path, production: Path, name: str) -> str:
@@ -162,8 +162,9 @@ def is_there(data: Path, database: str, whole: str) -> bool:
 
 def rows(data: Path, database: str, query: str, **values: str) -> list[list[str]]:
     """Return the rows of an answer."""
-    text = sql(data, database, f"\\pset fieldsep '{SPLIT}'\n{query}", **values)
-    return [line.split(SPLIT) for line in text.splitlines() if line]
+    # As CSV: a name may contain any character.
+    text = sql(data, database, f"\\pset format csv\n{query}", **values)
+    return [row for row in csv.reader(io.StringIO(text)) if row]
 
 
 # Dumping and loading

@@ -30,6 +30,7 @@ CATALOGUE = """SELECT json_build_object(
     'replica', pg_is_in_recovery(),
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
+    'limits', (SELECT json_object_agg(rolname, rolconnlimit) FROM pg_authid),
     'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
 # How the name of a stand-in ends.
 STAND_IN = "-rotation"
@@ -37,13 +38,17 @@ STAND_IN = "-rotation"
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role as it is wanted. ``database``: the one that it owns. ``acts_as``: the role that it stands in for."""
+    """A role as it is wanted. ``database``: the one that it owns. ``acts_as``: the role that it stands in for.
+
+    ``connection_limit``: -1 for none.
+    """
 
     name: str
     password: str = field(repr=False)
     attributes: str
     database: str = ""
     acts_as: str = ""
+    connection_limit: int = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +59,7 @@ class Catalogue:
     roles: Mapping[str, str]
     owners: Mapping[str, str]
     open: Sequence[str]
+    limits: Mapping[str, int] = field(default_factory=dict)
 
 
 def read_roles(path: str) -> list[Role]:
@@ -109,6 +115,11 @@ def has_database(role: Role, found: Catalogue) -> bool:
     return not role.database or (found.owners.get(role.database) == role.name and role.database not in found.open)
 
 
+def has_limit(role: Role, found: Catalogue) -> bool:
+    """Tell whether a role has its connection limit."""
+    return found.limits.get(role.name, -1) == role.connection_limit
+
+
 def retired(roles: Sequence[Role], found: Catalogue) -> list[str]:
     """Return the roles whose stand-in exists and is no longer wanted."""
     wanted = {each.name for each in roles}
@@ -117,7 +128,9 @@ def retired(roles: Sequence[Role], found: Catalogue) -> list[str]:
 
 def is_right(roles: Sequence[Role], found: Catalogue) -> bool:
     """Tell whether nothing is left to do here."""
-    complete = all(has_password(each, found) and has_database(each, found) for each in roles)
+    complete = all(
+        has_password(each, found) and has_database(each, found) and has_limit(each, found) for each in roles
+    )
     return found.replica or (complete and not retired(roles, found))
 
 
@@ -153,6 +166,8 @@ def statements(role: Role, found: Catalogue) -> list[str]:
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
         made.append(text)
+    if not has_limit(role, found):
+        made.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, found):
         database = name(role.database)
         verb, how = ("ALTER", "OWNER TO") if role.database in found.owners else ("CREATE", "OWNER")

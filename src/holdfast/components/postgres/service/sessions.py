@@ -16,8 +16,9 @@ from .facts import AS_POSTGRES, Facts
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
-# Otherwise a user's function of the same name wins where its arguments fit better.
-NO_SEARCH_PATH = "-c search_path="
+# Otherwise a user's function of the same name wins where its arguments fit better, and the owner of a database can
+# choose the role of every session in it.
+SAFE_SESSION = "-c search_path= -c role=none"
 # For a command whose work does not grow with the data, on a busy host.
 COMMAND_TIMEOUT_S = 120.0
 
@@ -51,7 +52,7 @@ def psql(
 
 def member_sql(facts: Facts, text: str, timeout_s: float, options: str = "", **values: str) -> str:
     """Run statements as the superuser on this member; ``options`` as in PGOPTIONS. Raises Failed."""
-    env = {"PGOPTIONS": f"{NO_SEARCH_PATH} {options}"}
+    env = {"PGOPTIONS": f"{SAFE_SESSION} {options}"}
     return psql(facts.programs, ("-d", facts.conninfo), text, timeout_s, env, **values)
 
 
@@ -66,7 +67,7 @@ def binaries(data: Path) -> str:
 def tool(data: Path, name: str, *words: str) -> str:
     """Run one of PostgreSQL's programs, and return what it prints. Raises Failed."""
     # Dumps and checks take as long as the data is large: only the unit that we run in may end them.
-    return run(f"{binaries(data)}/{name}", *words, timeout_s=FOREVER).checked().strip()
+    return run(f"{binaries(data)}/{name}", *words, timeout_s=FOREVER, env=environment_of(SUPERUSER)).checked().strip()
 
 
 def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: str) -> str:
@@ -77,7 +78,7 @@ def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: s
 
 def environment_of(role: str) -> dict[str, str]:
     """Return the variables that a session of a role needs."""
-    return {"PGOPTIONS": NO_SEARCH_PATH} if role == SUPERUSER else {}
+    return {"PGOPTIONS": SAFE_SESSION} if role == SUPERUSER else {}
 
 
 def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
