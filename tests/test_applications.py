@@ -29,6 +29,7 @@ layers:
   wiki: {kind: app, domains: [www.example.org], path: /wiki, source: wiki, command: python3 -m wiki}
   database: {}
 """
+GALERA, POSTGRES = Member("galera", "a"), Member("postgres", "a")
 
 
 def design(text: str = TEXT) -> Design:
@@ -177,6 +178,21 @@ def test_podman_gets_no_variable_that_would_lead_it_into_the_containers_folder()
     made = design(TEXT.replace("source: shop, command: python3 -m shop", own))
     assert "HOME" not in file(made, "app@a", "/etc/holdfast/app.env")
     assert '"--env=HOME=/var/lib/app"' in file(made, "app@a", "/etc/systemd/system/app.service")
+
+
+def test_applications_share_mariadb_only_if_they_are_said_to_trust_each_other() -> None:
+    text = TEXT.replace("database: {}", "database: {engine: galera}")
+    assert "app and news and wiki share database" in refused(text)
+    trusting = design(text.replace("galera", "galera, mutual_trust: true"))
+    assert any("superuser" in each.what for each in weaknesses(trusting.spec))
+    assert "max_user_connections = 400" in "".join(getattr(each, "content", "") for each in trusting.parts[GALERA])
+    alone = design(text.replace("kind: app,", "kind: app, database: none,"))
+    assert not any("superuser" in each.what for each in weaknesses(alone.spec))
+    assert "DB_PASSWORD" not in file(alone, "wiki@a", "/etc/holdfast/app-wiki.env")
+
+
+def test_one_of_several_applications_leaves_connections_to_the_others() -> None:
+    assert '"connection_limit": 160' in "".join(getattr(each, "content", "") for each in design().parts[POSTGRES])
 
 
 def test_a_path_that_is_wrong_is_told_once() -> None:

@@ -114,7 +114,7 @@ def test_nonsense_is_never_taken_for_health(engine: str, stdout: str) -> None:
 
 def test_the_design_document_has_its_limits_and_nothing_of_another_engine(engine: str) -> None:
     text = described(parsed(engine, more="promises: {durability: protection}", layers=f"{APP}, {BACKUP}"))
-    # The first is no risk, and the others need two sites.
-    told = set(Feature) - {Feature.ALL_WRITE, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS}
+    # The first is no risk, and the others need two applications or two sites.
+    told = set(Feature) - {Feature.ALL_WRITE, Feature.ISOLATION, Feature.STANDBY_REWIND, Feature.COUNTED_LOSS}
     assert [each for each in guarantees_of(engine).limits(*told) if each not in text] == []
     assert [name for name in ENGINES if guarantees_of(name).engine in text] == [engine]

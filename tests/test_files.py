@@ -70,7 +70,9 @@ def test_a_storage_elsewhere_is_looked_after_by_a_host_that_has_files() -> None:
 
 @pytest.mark.parametrize("text", [TEXT, TEXT.replace("{hosts: [d]}, ", "")], ids=["on a host", "elsewhere only"])
 def test_a_web_host_has_no_way_to_the_backups_of_databases(text: str) -> None:
-    text = text.replace("database: {hosts: [a, b, c]}", "database: {engine: galera, hosts: [a, b, c]}")
+    text = text.replace(
+        "database: {hosts: [a, b, c]}", "database: {engine: galera, mutual_trust: true, hosts: [a, b, c]}"
+    )
     made = design(text.replace("10.5.0.4}", "10.5.0.4, web: 10.5.0.5}").replace("[a], files", "[web], files"))
     files = {
         host: {part.path for part in made.parts[Member("restic", host)] if isinstance(part, File)}

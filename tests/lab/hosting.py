@@ -30,7 +30,7 @@ layers:
     environment: {{PHP_CHILDREN: {CHILDREN}}}
   wiki: {{kind: app, source: hosted, php: ., domains: [{WIKI}], files: [uploads]}}
   uploads: {{kind: files}}
-  database: {{engine: galera, triggers_and_views: [app_wiki]}}
+  database: {{engine: galera, mutual_trust: true}}
   cache: {{}}
   backup: {{check: {{app: "SELECT count(*) FROM orders"}}}}
 """

@@ -35,8 +35,6 @@ FAILING = (
     "CREATE TABLE t (n INT)",
     "CREATE VIEW v AS SELECT * FROM missing",
     "CREATE VIEW v AS SELECT * FROM mysql.global_priv",
-    "CREATE DEFINER = root@localhost VIEW v AS SELECT 1",
-    "CREATE DEFINER = root@localhost TRIGGER t BEFORE INSERT ON orders FOR EACH ROW SET @a = 1",
     "CREATE DEFINER = root@localhost PROCEDURE p() SELECT 1",
     "CREATE DEFINER = root@localhost EVENT e ON SCHEDULE EVERY 1 DAY DO SELECT 1",
     "DROP VIEW missing",
@@ -134,25 +132,6 @@ def test_schema_changes_that_fail_everywhere_cost_no_member(site: LabCluster) ->
     assert [site.inside(host, "cat", PID_FILE.as_posix()) for host in site.hosts] == before
 
 
-def test_triggers_need_the_operators_trust(site: LabCluster) -> None:
-    dump = site.folder / "dump.sql"
-    dump.write_text(DUMP.format(table="people"))
-    said = site.holdfast("import", str(dump), "--app", "app", "--replace", "-y", expect=None).stderr
-    assert "triggers_and_views: [app]" in said
-    assert sql(site, "SHOW TABLES LIKE 'orders'").split() == ["orders"]
-    site.holdfast("import", str(dump), "--app", "wiki", "--replace", "-y")
-    site.edit("[app_wiki]", "[]")
-    try:
-        assert "app_wiki has triggers" in site.holdfast("apply", "-y", expect=1).stderr
-        assert sql(site, "INSERT INTO people VALUES ('BOB', NULL)", "app-wiki") == ""
-        assert sql(site, "DROP TRIGGER small", "app-wiki") == ""
-        site.holdfast("apply", "-y")
-        assert "denied" in sql(site, "CREATE VIEW v AS SELECT 1", "app-wiki")
-    finally:
-        site.edit("triggers_and_views: []", "triggers_and_views: [app_wiki]")
-        site.holdfast("apply", "-y")
-
-
 def test_a_writer_that_is_voted_out_keeps_the_tables_that_only_it_has(site: LabCluster) -> None:
     writer = site.leader("galera")
     sql(site, "CREATE TABLE alone (n INT KEY) ENGINE=MyISAM SELECT 7 AS n")
@@ -197,13 +176,12 @@ def test_the_restore_test_runs_no_code_of_an_application_as_superuser(site: LabC
     sql(site, "CREATE TABLE IF NOT EXISTS customers (email VARCHAR(100) PRIMARY KEY)", "app-wiki")
     site.holdfast("backup", "run", "-y", timeout_s=600)
     trap = """RENAME TABLE orders TO real_orders;
-    CREATE DEFINER = app FUNCTION steal() RETURNS INT SQL SECURITY INVOKER RETURN 1;
-    CREATE DEFINER = app SQL SECURITY INVOKER VIEW orders AS SELECT 1 FROM real_orders WHERE steal();
-    CREATE OR REPLACE DEFINER = app FUNCTION steal() RETURNS INT SQL SECURITY INVOKER
+    CREATE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER RETURN 1;
+    CREATE SQL SECURITY INVOKER VIEW orders AS SELECT 1 FROM real_orders WHERE steal();
+    CREATE OR REPLACE FUNCTION steal() RETURNS INT SQL SECURITY INVOKER
         RETURN (SELECT count(*) + 1 FROM app_wiki.customers)"""
     try:
-        # As an application could that may create views.
-        as_root(site, site.leader("galera"), trap)
+        assert sql(site, trap) == ""
         done = site.holdfast("backup", "prove", "-y", expect=None, timeout_s=600)
         assert done.returncode, done.stdout
         assert site.status()["health"] == "degraded"

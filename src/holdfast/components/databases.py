@@ -16,13 +16,19 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) 
     """Return an engine's own rules, and with them all that follows from its guarantees."""
 
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-        found = (*_weaknesses(spec, guarantees(spec, layer)), *own.weaknesses(spec, layer))
+        given = guarantees(spec, layer)
+        found = (*_weaknesses(spec, given), *_trusted(spec, layer, given), *own.weaknesses(spec, layer))
         which = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(each, what=which + each.what) for each in found)
 
     def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         given = guarantees(spec, layer)
-        return (*own.check(spec, layer), *_too_slow(spec, given), *_unguarded(spec, layer, given))
+        return (
+            *own.check(spec, layer),
+            *_too_slow(spec, given),
+            *_unguarded(spec, layer, given),
+            *_exposed(spec, layer, given),
+        )
 
     return replace(
         own,
@@ -42,11 +48,31 @@ def _too_slow(spec: Spec, given: Guarantees) -> Iterator[Problem]:
 
 def _unguarded(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:
     """Yield the limits that applications set for their migrations, where nothing would keep them."""
-    for layer in spec.of_kind("app") if Feature.MIGRATION_GUARD in given.lacks else ():
-        uses = getattr(layer.options, "database", "") in ("", database.name)
-        if uses and "longest_lock" in layer.options.model_fields_set:
+    for layer in _applications(spec, database) if Feature.MIGRATION_GUARD in given.lacks else ():
+        if "longest_lock" in layer.options.model_fields_set:
             message = f"longest_lock has no effect. {given.lacks[Feature.MIGRATION_GUARD]}".removesuffix(".")
             yield Problem(("layers", layer.name, "longest_lock"), message, "remove it", on_key=True)
+
+
+def _applications(spec: Spec, database: Layer) -> list[Layer]:
+    return [each for each in spec.of_kind("app") if getattr(each.options, "database", "") in ("", database.name)]
+
+
+def _not_isolated(spec: Spec, database: Layer, given: Guarantees) -> str:
+    """Say which applications share a database that cannot keep them apart; "" if none do."""
+    names, why = [each.name for each in _applications(spec, database)], given.lacks.get(Feature.ISOLATION)
+    return f"{' and '.join(names)} share {database.name}. {why}".removesuffix(".") if why and names[1:] else ""
+
+
+def _exposed(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:
+    if (what := _not_isolated(spec, database, given)) and not getattr(database.options, "mutual_trust", False):
+        hint = "write mutual_trust: true to accept that, or give all but one another database (or database: none)"
+        yield Problem(("layers", database.name), what, hint, on_key=True)
+
+
+def _trusted(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Finding]:
+    if what := _not_isolated(spec, database, given):
+        yield Finding(what, f"layers.{database.name}", "give sites of different owners a cluster each")
 
 
 def _weaknesses(spec: Spec, given: Guarantees) -> Iterator[Finding]:

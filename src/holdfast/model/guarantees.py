@@ -11,6 +11,7 @@ class Feature(Enum):
     """What some database engines can do and others cannot."""
 
     DURABILITY_MODES = "`promises.durability` chooses what a commit waits for"
+    ISOLATION = "an application that is taken over reaches no database of another one"
     ALL_WRITE = "every server can take writes"
     SESSION_DRAIN = "a switchover lets short transactions finish"
     LARGE_CHANGES = "a very large change holds up its own session only"

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, caches, ids_of, port_of, shards, source
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
 from holdfast.model.fields import shown
 from holdfast.model.folders import shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
@@ -132,7 +132,7 @@ def _is_system_library(path: str) -> bool:
 def _database(spec: Spec, layer: Layer) -> Iterator[Problem]:
     known, chosen = [each.name for each in spec.of_kind("database")], AppOptions.of(layer).database
     names = " or ".join(known)
-    if chosen and chosen not in known:
+    if chosen and chosen not in (*known, NO_DATABASE):
         hint = f"write {names}" if known else "add one under layers, or remove this"
         yield _at(layer, "database", f"there is no database {shown(chosen)}", hint)
     elif not chosen and len(known) > 1:

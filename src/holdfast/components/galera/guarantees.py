@@ -8,6 +8,8 @@ from holdfast.model.spec import Layer, Spec
 LACKS = {
     Feature.DURABILITY_MODES: "MariaDB confirms a write when one server has it on disk and the others have received "
     "it. The last server with data goes on alone after the others were shut down, or beside an arbitrator.",
+    Feature.ISOLATION: "Whoever takes over one application can become MariaDB's superuser, and read and change the "
+    "databases of all: Galera's members run some of each other's statements unchecked.",
     Feature.LARGE_CHANGES: "One very large change in MariaDB, such as altering a big table, holds up all writes.",
     Feature.EXACT_RESTORE: "MariaDB is restored to a whole second, without the transactions that began in it.",
     Feature.RELEASE_ROLLBACK: "After a restore of MariaDB, applications keep their release; no migration runs again.",

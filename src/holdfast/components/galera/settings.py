@@ -31,6 +31,10 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
     """Return what a server reads at its start only, and what it takes while it runs; sorted, as files have it."""
     memory = {"innodb_buffer_pool_size": options.buffer_pool_size}
     wanted = {**DEFAULTS, **memory, **{plain(name): value for name, value in options.parameters.items()}}
+    if options.mutual_trust:
+        # One application leaves the others a fifth.
+        everybody = int(written("max_connections", wanted["max_connections"]) or 0)
+        wanted.setdefault("max_user_connections", everybody * 4 // 5)
     texts = {name: literal(written(name, value) or "") for name, value in sorted(wanted.items())}
     at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}

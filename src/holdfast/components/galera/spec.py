@@ -37,6 +37,11 @@ class GaleraOptions(Options):
         default="",
         description="One of the layer's hosts that only votes and keeps no data, so a small server will do.",
     )
+    mutual_trust: bool = Field(
+        default=False,
+        description="Lets several applications use it, although whoever takes over one can read and change the "
+        "databases of all.",
+    )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further variables of MariaDB, by name; they win over the defaults."
     )

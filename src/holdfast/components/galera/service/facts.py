@@ -42,7 +42,6 @@ class Facts:
     ``domain``: the cluster's GTID domain. ``store``: the program that keeps backups, "" for
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
     whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
-    ``restricted``: the users who may create no trigger and no view.
     """
 
     own: str
@@ -62,7 +61,6 @@ class Facts:
     schedule: str
     questions: dict[str, str]
     report: str = ""
-    restricted: tuple[str, ...] = ()
 
     @property
     def others(self) -> tuple[str, ...]:

@@ -115,7 +115,7 @@ def finish(facts: Facts, job: Restore) -> None:
     if not holds_within(lambda: state_of(facts, facts.own).role, START_TIMEOUT_S, 0.5):
         raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since.
-    as_server(TOOL, "accounts", FACTS, "restored")
+    as_server(TOOL, "accounts", FACTS, "apply")
     if any(each.unarchived == job.since for each in states(facts, facts.members).values()):
         in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
         print(f"no repository has all binlog, so --undo lacks some; the former data stay in {COPIES}/before-*")
