@@ -239,7 +239,7 @@ def test_every_engine_reports_a_failed_restore_test_in_the_same_words() -> None:
 def test_what_never_happened_is_not_late() -> None:
     mariadb = read_archive(Output(0, records.text({"now": NOON, "note": Progress(places={"b": Archived()})})))
     files = read_files(Output(0, records.text({"now": NOON, "note": FilesProgress(), "checks": {}})), saves=True)
-    assert (mariadb.warnings, mariadb.facts, files.state) == ({}, {}, State.OK)
+    assert ([*mariadb.warnings], mariadb.facts, files.state) == ([Code.NO_BACKUP_YET], {}, State.OK)
 
 
 def test_a_stalled_timer_and_a_missed_backup_are_reported() -> None:
