@@ -9,6 +9,8 @@ from holdfast.host.waiting import wait_until
 from .cache import Cache, carry_out, everywhere
 
 POLL_S = 0.05
+# No client waits for these answers, and a busy host must not fail a switchover that has succeeded.
+CLEANUP_TIMEOUT_S = 10.0
 
 
 def replicas_of(server: dict[str, str]) -> dict[str, int]:
@@ -56,8 +58,8 @@ def switch_over(cache: Cache, target: str = "") -> None:
         prefer(cache, target)
         promote(cache, target)
     finally:
-        cache.ask(own, port, "operator", "CLIENT", "UNPAUSE")
-        cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100")
+        cache.ask(own, port, "operator", "CLIENT", "UNPAUSE", timeout_s=CLEANUP_TIMEOUT_S)
+        cache.ask(target, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=CLEANUP_TIMEOUT_S)
 
     def is_agreed() -> bool:
         return all(
