@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -Es
+#!/usr/bin/python3 -BEs
 """app-single SETTINGS [began JOB | ended JOB | status]: what runs once in the cluster runs here, or elsewhere.
 
 The guards of all hosts want the same key of the dcs. Who has it starts the target with all single workers and timers,
