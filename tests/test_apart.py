@@ -141,6 +141,17 @@ def test_an_application_reaches_its_own_data_and_no_port_of_others() -> None:
     assert not ports & {22, 80, 443}
 
 
+def test_mariadbs_user_reaches_no_port_of_another_engine() -> None:
+    made = design(TEXT.replace("  news: {", "  news: {database: none, ") + "  database: {engine: galera}\n")
+    rules = chain(made, "mysql")
+    assert "dport @closed counter reject" in rules
+    assert re.findall(r"dport \{ (.*) \} accept", rules) == [", ".join(map(str, listens(made, "galera")))]
+
+
+def listens(made: Design, component: str) -> list[int]:
+    return sorted(made.declarations[Member(component, "a")].listens)
+
+
 def test_names_are_resolved_where_keys_are_refused() -> None:
     """Some clouds have both at the same address."""
     rules = chain(design(), "app-news")

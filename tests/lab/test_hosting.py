@@ -181,6 +181,12 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
         assert found.split() == []
     assert "denied" in sql(site, "SELECT * FROM app_wiki.pages")
     assert "denied" in sql(site, "SELECT * FROM mysql.global_priv")
+    # Nor does MariaDB's user, which an application can become, reach another engine: here the backups.
+    address = site.design.spec.host("c").address
+    knock = ("bash", "-c", f"exec 2>&1 3<> /dev/tcp/{address}/8435 && echo open")
+    assert site.inside("a", *knock).strip() == "open"
+    assert "refused" in site.inside("a", "runuser", "-u", "mysql", "--", *knock, check=False)
+    assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "ls /run/mysqld 2>&1", check=False)
     assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
     assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
 

@@ -38,6 +38,7 @@ from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of,
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
 from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
+from holdfast.model.egress import UntrustedUser
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.parts import (
     Directory,
@@ -90,6 +91,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         # Its program is on this host, and is asked before a database without data starts.
         needs=(Need("store", scope="here", optional=True, flow=False),),
         identities=("sql",),
+        # An application can become the server's superuser, and other databases accept the group's certificate.
+        untrusted=(UntrustedUser(User(USER), ("sql",)),),
     )
 
 
