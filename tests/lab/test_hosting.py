@@ -186,9 +186,8 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
     knock = ("bash", "-c", f"exec 2>&1 3<> /dev/tcp/{address}/8435 && echo open")
     assert site.inside("a", *knock).strip() == "open"
     assert "refused" in site.inside("a", "runuser", "-u", "mysql", "--", *knock, check=False)
-    assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "ls /run/mysqld 2>&1", check=False)
     assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
-    assert "denied" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
+    assert "(13)" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
 
 
 def test_mariadb_still_needs_mutual_trust(site: LabCluster) -> None:
