@@ -307,7 +307,7 @@ ANSWERS = [
     ("machine-cpu", Output(0, "18446744073709551615\n"), ""),
     ("nginx-flood", Output(0, "97"), "over 3,300 requests of 39 kB were sent, and the disk of a is 97 % full"),
     ("nginx-flood", Output(1), ""),
-    ("machine-disk-full", Output(0, "Avail\n1048576\n"), "1024 KiB of the disk are left"),
+    ("machine-disk-full", Output(0, "Avail\n13631488\n"), "13312 KiB of the disk are left"),
     ("machine-disk-full", Output(0, "Avail\n76122714112\n"), ""),
 ]
 

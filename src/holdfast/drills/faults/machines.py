@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from holdfast.components.injections import drop_packets, packets_dropped, run_beside
+from holdfast.host.disks import MIB, ROOM_MIB
 from holdfast.model.fault import Evidence, Fault, Hypervisor, Injection, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
@@ -32,8 +33,8 @@ with open(sys.argv[1], "wb", buffering=0) as file:
         time.sleep(0.05)
 """
 _FILL_PATH = "/var/lib/holdfast-drill.fill"
-# Services free a little now and then.
-_FULL_BYTES = 4 * 1024 * 1024
+# Services that die of it free their temporary files; with less than this, no database starts.
+_FULL_BYTES = ROOM_MIB * MIB
 # In ever smaller steps, to the last block that root may have.
 _FILL = """
 import os, sys
