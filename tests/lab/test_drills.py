@@ -175,7 +175,7 @@ def judged(done: Done, measured: Measured, expect: int = 0) -> dict[str, Any]:
 
 
 def test_what_is_no_drill_is_refused(shared_cluster: LabCluster) -> None:
-    assert "holdfast drill list" in shared_cluster.holdfast("drill", "run", "flood", expect=2).stderr
+    assert "holdfast drill list" in shared_cluster.holdfast("drill", "run", "earthquake", expect=2).stderr
 
 
 def test_real_servers_are_left_alone_unless_the_file_allows_it(shared_cluster: LabCluster, tmp_path: Path) -> None:
