@@ -8,3 +8,8 @@ UPLOADS_REFUSED_PERCENT = 80
 BACKUPS_REFUSED_PERCENT = 85
 # Automatic renewal starts 30 days before expiry and retries daily, so by now it has failed five times.
 CERTIFICATE_WARN_DAYS = 25
+
+
+def connection_limit(max_connections: int) -> int:
+    """Return how many of a database's connections one of several applications may hold: it leaves a fifth."""
+    return max_connections * 4 // 5

@@ -48,7 +48,7 @@ def database_of(design: Design, application: str) -> Database:
     context = design.contexts[members[0]]
     servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
     if not servers or not routes:
-        raise UsageError(f"layer {application} uses no database: add one under layers, and holdfast apply")
+        raise UsageError(f"layer {application} uses no database: give it one in the cluster file, and apply")
     layer, terms = design.contexts[servers[0].server].layer.name, servers[0].offer.terms
     if not terms.dumps:
         raise UsageError(f"layer {layer} cannot import dumps")

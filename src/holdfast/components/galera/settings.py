@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from holdfast.components.galera.parameters import catalogue, plain, written
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.parts import literal
+from holdfast.model.thresholds import connection_limit
 
 DEFAULTS: Mapping[str, str] = {
     "max_connections": "500",
@@ -32,9 +33,8 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
     memory = {"innodb_buffer_pool_size": options.buffer_pool_size}
     wanted = {**DEFAULTS, **memory, **{plain(name): value for name, value in options.parameters.items()}}
     if options.mutual_trust:
-        # One application leaves the others a fifth.
         everybody = int(written("max_connections", wanted["max_connections"]) or 0)
-        wanted.setdefault("max_user_connections", everybody * 4 // 5)
+        wanted.setdefault("max_user_connections", connection_limit(everybody))
     texts = {name: literal(written(name, value) or "") for name, value in sorted(wanted.items())}
     at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}

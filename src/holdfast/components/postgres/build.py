@@ -40,6 +40,7 @@ from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
+from holdfast.model.thresholds import connection_limit
 
 # What all databases of a host share: programs, and what these have in common.
 PACKAGE = "postgres_tool"
@@ -306,8 +307,8 @@ def _clients(context: Context) -> list[str]:
 
 def _roles(context: Context) -> str:
     names, owners, rotation = own_names(context), accounts(context), context.spec.rotation
-    # One of several applications leaves the others a fifth.
-    limit = max_connections(PostgresOptions.of(context.layer)) * 4 // 5 if len(set(context.accounts)) > 1 else -1
+    is_shared = len(set(context.accounts)) > 1
+    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if is_shared else -1
     owner = {"attributes": "LOGIN", "connection_limit": limit}
     roles = [
         {"name": "replicator", "password": value(f"{names.secrets}/replicator"), "attributes": "LOGIN REPLICATION"},
