@@ -3,7 +3,7 @@
 import ssl
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPException, HTTPSConnection
 from itertools import pairwise
@@ -38,6 +38,15 @@ layers:
 CLIENT = """
 . "/etc/holdfast/$0.env"
 MYSQL_PWD=$DB_PASSWORD mariadb -h "$DB_HOST" -P "$DB_PORT" -u "$DB_USER" --ssl-ca "$DB_SSL_CA" -BN "$DB_NAME" 2>&1
+"""
+# Prints every file that has one of the lines of its input, and what it can open of other sites and of backups.
+SEARCH = """
+grep -rlsaF --devices=skip -f - /etc /opt /run /srv /tmp /var /proc/[0-9]*/environ /proc/[0-9]*/cmdline
+for other; do
+    find /opt/holdfast/"$other"/* /opt/holdfast/"$other"/current/index.php -readable
+done 2> /dev/null
+find /var/lib/restic/* /etc/restic/* /var/lib/pgbackrest/* -readable 2> /dev/null
+true
 """
 
 
@@ -93,6 +102,18 @@ def order(site: LabCluster) -> int:
 def sql(site: LabCluster, text: str, application: str = "app") -> str:
     """Return what an application gets for statements, errors too."""
     return site.inside("a", "sh", "-c", CLIENT, application, stdin=text, check=False, timeout_s=300)
+
+
+def as_user(user: str) -> tuple[str, ...]:
+    """Return the words that run a command as a system user, outside its unit's sandbox, which only takes away."""
+    return ("setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups")
+
+
+def readable(site: LabCluster, user: str, others: Sequence[str], texts: Sequence[str], *hosts: str) -> list[str]:
+    """Return the files that a user can read, of those that hold a text, another site's code or a backup."""
+    argv, lines = (*as_user(user), "sh", "-c", SEARCH, "search", *others), "".join(f"{each}\n" for each in texts)
+    found = (site.inside(host, *argv, stdin=lines, timeout_s=300) for host in hosts or site.hosts)
+    return " ".join(found).split()
 
 
 def as_root(site: LabCluster, host: str, text: str) -> str:

@@ -15,7 +15,7 @@ import pytest
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
-from lab.hosting import CHILDREN, WIKI, as_root, ask, hosted, order, sql, upload
+from lab.hosting import CHILDREN, WIKI, as_root, as_user, ask, hosted, order, readable, sql, upload
 from lab.room import disks_filled
 from lab.updates import having, publish
 
@@ -62,14 +62,7 @@ OPENING = {
     "typed": f'ForceType "proxy:{PHP}"\nSetEnvIf Host . PATH_TRANSLATED={ROOT}/uploads/typed/s.php REDIRECT_URL=/x',
     "fallback": f'RewriteEngine On\nRewriteRule .* - "[{PREPEND}]"',
 }
-AS_APP = ("setpriv", "--reuid=app", "--regid=app", "--init-groups")
-# Prints every file that has one of the lines of its input, and what it can open of the other site and of backups.
-SEARCH = """
-grep -rlsaF --devices=skip -f - /etc /opt /run /srv /tmp /var /proc/[0-9]*/environ /proc/[0-9]*/cmdline
-find /opt/holdfast/app-wiki/* /opt/holdfast/app-wiki/current/index.php /var/lib/restic/* /etc/restic/* \\
-    -readable 2> /dev/null
-true
-"""
+AS_APP = as_user("app")
 
 
 @pytest.fixture(scope="module")
@@ -175,10 +168,7 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
     sql(site, f"CREATE OR REPLACE TABLE pages (body VARCHAR(99) PRIMARY KEY) SELECT '{mark}' AS body", "app-wiki")
     site.holdfast("backup", "run", "-y", timeout_s=600)
     password = site.inside("b", "sh", "-c", '. /etc/holdfast/app-wiki.env; echo "$DB_PASSWORD"').strip()
-    for host in site.hosts:
-        # Outside of its unit's sandbox, which only takes more away.
-        found = site.inside(host, *AS_APP, "sh", "-c", SEARCH, stdin=f"{mark}\n{password}\n", timeout_s=300)
-        assert found.split() == []
+    assert readable(site, "app", ["app-wiki"], [mark, password]) == []
     assert "denied" in sql(site, "SELECT * FROM app_wiki.pages")
     assert "denied" in sql(site, "SELECT * FROM mysql.global_priv")
     # Nor does MariaDB's user, which an application can become, reach another engine: here the backups.

@@ -1,0 +1,80 @@
+"""Three PHP sites on the same servers, one with MariaDB and two with PostgreSQL: a shell of each gets nothing."""
+
+import secrets
+from collections.abc import Iterator
+
+import pytest
+
+from lab.cluster import LabCluster, own_cluster
+from lab.hosting import as_user, readable, sql
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+SPEC = """\
+name: apart
+hosts: {a: 10.86.5.11, b: 10.86.5.12, c: 10.86.5.13}
+layers:
+  edge: {vip: 10.86.5.100}
+  app: {source: hosted, php: ., domains: [shop.test], files: [uploads], database: mariadb}
+  wiki: {kind: app, source: hosted, php: ., domains: [wiki.test], files: [uploads], database: database}
+  blog: {kind: app, source: hosted, php: ., domains: [blog.test], files: [uploads], database: database}
+  uploads: {kind: files}
+  database: {}
+  mariadb: {kind: database, engine: galera}
+  backup: {}
+"""
+MARKS = {user: f"only-{secrets.token_hex(8)}" for user in ("app", "app-wiki", "app-blog")}
+# Sends its input to PostgreSQL with the login of an application, after a script of sed has changed the URL.
+PSQL = '. "/etc/holdfast/$0.env"; psql -At "$(echo "$DATABASE_URL" | sed "$1")" 2>&1'
+PASSWORD = r'. "/etc/holdfast/$0.env"; echo "$DATABASE_URL" | sed "s,^[^:]*://[^:]*:\([^@]*\)@.*,\1,"'
+SUPERUSERS_ONLY = (
+    "SET ROLE app_blog",
+    "SELECT rolpassword FROM pg_authid",
+    "SELECT pg_read_file('PG_VERSION')",
+    "SELECT lo_import('PG_VERSION')",
+    "COPY (SELECT 1) TO PROGRAM 'true'",
+    "CREATE EXTENSION dblink",
+    "SELECT pg_create_physical_replication_slot('stolen')",
+)
+
+
+def psql(sites: LabCluster, user: str, text: str, change: str = "") -> str:
+    return sites.inside("a", "sh", "-c", PSQL, user, change, stdin=text, check=False)
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    """Each site has its mark in an upload, in a row, and in the backups of both."""
+    with own_cluster(tmp_path_factory, "apart", SPEC, "hosted") as made:
+        made.holdfast("apply", "-y", timeout_s=900)
+        made.ready()
+        for user, mark in MARKS.items():
+            made.inside("a", *as_user(user), "tee", f"/var/lib/{user}/uploads/private.txt", stdin=mark)
+            plant = f"CREATE TABLE pages (body VARCHAR(99) PRIMARY KEY); INSERT INTO pages VALUES ('{mark}');"
+            script = f"DROP TABLE IF EXISTS pages; {plant} SELECT * FROM pages;"
+            assert mark in (sql(made, script) if user == "app" else psql(made, user, script))
+        made.holdfast("backup", "run", "-y", timeout_s=600)
+        yield made
+
+
+@pytest.mark.parametrize("user", MARKS)
+def test_a_shell_reads_no_file_of_another_site(sites: LabCluster, user: str) -> None:
+    others = [each for each in MARKS if each != user]
+    passwords = [sites.inside("a", "sh", "-c", PASSWORD, each).strip() for each in others]
+    assert readable(sites, user, others, [*passwords, *(MARKS[each] for each in others)]) == []
+    assert f"/var/lib/{user}/uploads/private.txt" in readable(sites, user, others, [MARKS[user]], "a")
+
+
+def test_a_site_reads_no_row_of_another_in_postgresql(sites: LabCluster) -> None:
+    for change in ("s,/app_wiki?,/app_blog?,", "s,app_wiki,app_blog,g", "s,//app_wiki,//postgres,"):
+        assert "FATAL" in psql(sites, "app-wiki", "SELECT * FROM pages", change), change
+    for statement in SUPERUSERS_ONLY:
+        assert "permission denied" in psql(sites, "app-wiki", statement), statement
+
+
+@pytest.mark.parametrize("user", [*MARKS, "mysql"])
+def test_no_site_is_let_in_through_the_socket_of_postgresql(sites: LabCluster, user: str) -> None:
+    """Nor is MariaDB's user, which an application can become."""
+    for role in ("postgres", "app_blog"):
+        enter = f"psql -wAt -U {role} -c 'SELECT 6 * 7' app_blog 2>&1"
+        assert sites.inside("a", *as_user(user), "sh", "-c", enter, check=False).startswith("psql: error")
