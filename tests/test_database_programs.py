@@ -125,7 +125,7 @@ def test_a_role_gets_what_it_lacks_and_its_password_is_never_said() -> None:
     role = roles.Role("app", "secret", "LOGIN", database="app")
     nothing = roles.Catalogue(replica=False, roles={}, owners={}, open=[])
     made, owned = roles.statements(role, nothing)
-    assert made.startswith('CREATE ROLE "app" LOGIN PASSWORD \'SCRAM-SHA-256$16:')
+    assert made.startswith('CREATE ROLE "app" LOGIN PASSWORD \'SCRAM-SHA-256$4096:')
     assert "secret" not in made
     assert owned == 'CREATE DATABASE "app" OWNER "app"; REVOKE ALL ON DATABASE "app" FROM PUBLIC;'
     there = replace(nothing, roles={"app": roles.verifier("secret", b"salt")}, owners={"app": "postgres"})

@@ -188,10 +188,9 @@ def test_a_verifier_is_the_one_of_the_standard() -> None:
         "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
     )
     salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
-    assert roles["verifier"]("pencil", salt, 4096) == known
-    assert not roles["matches"]("pencil", known), "one that makes each login slow is replaced"
-    assert roles["matches"]("pencil", roles["verifier"]("pencil", salt))
-    assert not roles["matches"]("Pencil", roles["verifier"]("pencil", salt))
+    assert roles["matches"]("pencil", known)
+    assert not roles["matches"]("Pencil", known)
+    assert not roles["matches"]("pencil", roles["verifier"]("pencil", salt, 16)), "drivers refuse so few rounds"
     assert not roles["matches"]("pencil", "")
 
 

@@ -22,9 +22,8 @@ from holdfast.host.waiting import retried
 from .facts import Facts, read_facts
 from .sessions import member_sql
 
-# Rounds slow down the guessing of passwords that people chose. Ours are 32 random characters, and the usual 4096
-# rounds took a third of each login.
-ITERATIONS = 16
+# The minimum of RFC 7677. Fewer would do for random passwords, but some drivers (Go's lib/pq) refuse them.
+ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
 CATALOGUE = """SELECT json_build_object(
     'replica', pg_is_in_recovery(),
