@@ -100,9 +100,8 @@ def outdated(ledger: Ledger) -> list[Part]:
 def is_outdated(part: Part, written: str) -> bool:
     """Return whether a file has to be written, or the ledger did not hear of it; ``written``: what it knows."""
     path = Path(part["path"])
-    if not path.is_file():
+    if not (present := files.digest_of(path)):
         return False
-    present = text_digest(path.read_text())
     return (present == written) != (present == text_digest(filled(part)))
 
 
