@@ -27,6 +27,7 @@ from holdfast.runner.onhost.reserve import make_room
 MOUNTS = """overlay / overlay rw 0 0
 /dev/sdb1 /var/lib/postgresql ext4 rw,relatime 0 0
 tmpfs /var/lib/scratch tmpfs rw 0 0
+overlay /var/lib/mysql ext4 rw,nosymfollow 0 0
 /dev/sdc1 /home xfs rw 0 0
 /dev/sdd1 /var/lib/holdfast ext4 rw 0 0
 """

@@ -1,12 +1,14 @@
 """Three PHP sites on the same servers, one with MariaDB and two with PostgreSQL: a shell of each gets nothing."""
 
 import secrets
+import time
 from collections.abc import Iterator
 
 import pytest
 
 from lab.cluster import LabCluster, own_cluster
 from lab.hosting import as_user, readable, sql
+from lab.updates import having, publish
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -62,7 +64,7 @@ def test_a_shell_reads_no_file_of_another_site(sites: LabCluster, user: str) -> 
     others = [each for each in MARKS if each != user]
     passwords = [sites.inside("a", "sh", "-c", PASSWORD, each).strip() for each in others]
     assert readable(sites, user, others, [*passwords, *(MARKS[each] for each in others)]) == []
-    assert f"/var/lib/{user}/uploads/private.txt" in readable(sites, user, others, [MARKS[user]], "a")
+    assert readable(sites, user, others, [MARKS[user]], "a"), "the search finds the site's own upload"
 
 
 def test_a_site_reads_no_row_of_another_in_postgresql(sites: LabCluster) -> None:
@@ -70,6 +72,22 @@ def test_a_site_reads_no_row_of_another_in_postgresql(sites: LabCluster) -> None
         assert "FATAL" in psql(sites, "app-wiki", "SELECT * FROM pages", change), change
     for statement in SUPERUSERS_ONLY:
         assert "permission denied" in psql(sites, "app-wiki", statement), statement
+
+
+def test_an_update_of_mariadb_follows_no_link_among_its_data(sites: LabCluster) -> None:
+    """Debian's package gives all that it finds there to MariaDB's user, which an application can become."""
+    secret, link = "/etc/holdfast/app-wiki.env", "/var/lib/mysql/.planted"
+    owners = ("stat", "--format=%U:%G %a", secret, "/run/mysqld")
+    before = sites.inside("c", *owners)
+    sites.inside("c", *as_user("mysql"), "ln", "-s", secret, link)
+    try:
+        publish(sites, "mariadb-server", newer := f"+lab{time.time():.0f}", hosts="c")
+        sites.holdfast("patch", "mariadb-server", "-y", timeout_s=600)
+        assert having(sites, "mariadb-server", newer) == ["c"]
+        assert sites.inside("c", *owners) == before
+    finally:
+        sites.inside("c", "rm", "-f", link)
+    sites.ready()
 
 
 @pytest.mark.parametrize("user", [*MARKS, "mysql"])

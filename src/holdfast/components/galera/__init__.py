@@ -7,6 +7,7 @@ from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.migrations import migration_stall
+from holdfast.components.galera.names import DATA
 from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
 from holdfast.components.galera.recovery import restore, search
 from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
@@ -22,7 +23,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: ("/var/lib/mysql",), replicated=True),
+    membership=Membership(data=lambda _context: (DATA,), replicated=True),
     rules=database_rules(guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage)),
     leading=Leading(
         roles=("writer",),

@@ -11,6 +11,7 @@ from holdfast.components.galera.names import (
     ARBITRATOR_FOLDER,
     ARBITRATOR_UNIT,
     CONFIGURATION,
+    DATA,
     FACTS,
     GROUP_PORT,
     IST_PORT,
@@ -175,9 +176,16 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         systemd_drop_in(
             UNIT,
             render(
-                __package__, "mariadb.service.j2", status_unit=STATUS_UNIT, run=tool("run"), reload=tool("reload")
+                __package__,
+                "mariadb.service.j2",
+                status_unit=STATUS_UNIT,
+                data=DATA,
+                run=tool("run"),
+                reload=tool("reload"),
             ),
         ),
+        # In the place of Debian's, by which each update would open the socket's folder to everybody.
+        File("/etc/tmpfiles.d/mariadb.conf", f"d /run/mysqld 0750 {USER} {USER} -\n"),
         Unit(UNIT, verify=VERIFY),
         Unit(STATUS_UNIT),
         Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),

@@ -30,7 +30,8 @@ PROOF_TIMER, PROOF_UNIT = "galera-proof.timer", "galera-proof.service"
 SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "/run/mysqld/seed"
 NOTE_FOLDER = "/var/lib/galera-archive"
 NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
-COPY_SOCKET = "/var/lib/mysql/.copies/open/socket"
+DATA = "/var/lib/mysql"
+COPY_SOCKET = f"{DATA}/.copies/open/socket"
 # The cluster's GTID domain; a member's own changes have another one.
 DOMAIN = 1
 TOOL = f"{LIBRARY}/galera-tool"

@@ -1,9 +1,8 @@
 """What MariaDB and Galera say when a member cannot start or go on, and when the writes move."""
 
-from holdfast.components.galera.names import STATUS_UNIT, UNIT
+from holdfast.components.galera.names import DATA, STATUS_UNIT, UNIT
 from holdfast.model.diagnosis import Rank, Symptom
 
-_DATA = "/var/lib/mysql"
 SYMPTOMS = (
     Symptom(
         Rank.MACHINE,
@@ -37,7 +36,7 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"must be writable|Errcode: 13\b",
         "MariaDB on {host} may not use its own files: they belong to somebody else",
-        f"holdfast exec {{host}} -- chown -R mysql:mysql {_DATA}",
+        f"holdfast exec {{host}} -- chown -R mysql:mysql {DATA}",
         unit=UNIT,
     ),
     Symptom(

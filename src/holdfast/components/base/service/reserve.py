@@ -29,10 +29,19 @@ DU_TIMEOUT_S = 12.0
 PROGRAMS = ("/usr/lib", "/usr/share")
 
 
+def file_systems(mounts: str) -> dict[str, str]:
+    """Return mount point → type, without bind mounts of the file system that they lie in."""
+    sources: dict[Path, str] = {}
+    found = {}
+    for source, where, kind in sorted((line.split()[:3] for line in mounts.splitlines()), key=lambda each: each[1]):
+        if next((sources[each] for each in Path(where).parents if each in sources), "") != source:
+            sources[Path(where)], found[where] = source, kind
+    return found
+
+
 def reserves(mounts: str) -> list[Path]:
     """Return the path of each reserve: one at home, and one on every disk that is mounted where engines keep data."""
-    found = [line.split()[1:3] for line in mounts.splitlines()]
-    data = [where for where, kind in found if where.startswith(DATA) and kind in DISKS]
+    data = [where for where, kind in file_systems(mounts).items() if where.startswith(DATA) and kind in DISKS]
     others = sorted({Path(where) for where in data if not where.startswith(CONTAINERS)})
     return [HOME, *(where / ".holdfast-reserve" for where in others if not HOME.is_relative_to(where))]
 
@@ -52,8 +61,7 @@ def due(total_mib: int, free_mib: int, there: bool) -> str:
 
 def mounted_below(folder: Path, mounts: str) -> list[str]:
     """Return where other disks are mounted below a folder."""
-    found = {Path(line.split()[1]) for line in mounts.splitlines()}
-    return sorted(str(each) for each in found if folder in each.parents)
+    return [each for each in file_systems(mounts) if folder in Path(each).parents]
 
 
 def heaviest(sizes: Iterable[tuple[int, str]], most: int = 3) -> list[tuple[int, str]]:
