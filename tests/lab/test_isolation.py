@@ -90,6 +90,16 @@ def test_an_update_of_mariadb_follows_no_link_among_its_data(sites: LabCluster) 
     sites.ready()
 
 
+def test_root_follows_no_link_in_any_folder_of_mariadbs_user(sites: LabCluster) -> None:
+    """The package makes a file in one of them setuid. Holdfast's own programs write in the others."""
+    owned = sites.inside("c", "find", "/usr", "/var/lib", "-type", "d", "-user", "mysql", "-prune").split()
+    packaged = [each for each in owned if "mysql" in each]
+    assert len(packaged) == 2, owned
+    for folder in packaged:
+        follow = 'ln -s /etc/passwd "$0/.planted"; cat "$0/.planted" 2>&1; rm "$0/.planted"'
+        assert "Too many levels" in sites.inside("c", "sh", "-c", follow, folder)
+
+
 @pytest.mark.parametrize("user", [*MARKS, "mysql"])
 def test_no_site_is_let_in_through_the_socket_of_postgresql(sites: LabCluster, user: str) -> None:
     """Nor is MariaDB's user, which an application can become."""

@@ -31,6 +31,7 @@ SEED_PATH, SEED_UNIT, SEED_WANTED = "galera-seed.path", "galera-seed.service", "
 NOTE_FOLDER = "/var/lib/galera-archive"
 NOTE, SEEDED = f"{NOTE_FOLDER}/archive.json", f"{NOTE_FOLDER}/seeded"
 DATA = "/var/lib/mysql"
+PAM_TOOL_FOLDER = "/usr/lib/mysql/plugin/auth_pam_tool_dir"
 COPY_SOCKET = f"{DATA}/.copies/open/socket"
 # The cluster's GTID domain; a member's own changes have another one.
 DOMAIN = 1

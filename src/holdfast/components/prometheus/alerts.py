@@ -5,7 +5,7 @@ from holdfast.model.monitoring import Chart, Limit
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
 
-_DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs"}}'
+_DISKS = 'node_filesystem_{}_bytes{{fstype!~"tmpfs|ramfs|squashfs|efivarfs",mountpoint!~"/usr/lib/.*"}}'
 _FREE, _SIZE = _DISKS.format("avail"), _DISKS.format("size")
 
 
