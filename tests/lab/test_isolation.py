@@ -29,6 +29,13 @@ MARKS = {user: f"only-{secrets.token_hex(8)}" for user in ("app", "app-wiki", "a
 # Sends its input to PostgreSQL with the login of an application, after a script of sed has changed the URL.
 PSQL = '. "/etc/holdfast/$0.env"; psql -At "$(echo "$DATABASE_URL" | sed "$1")" 2>&1'
 PASSWORD = r'. "/etc/holdfast/$0.env"; echo "$DATABASE_URL" | sed "s,^[^:]*://[^:]*:\([^@]*\)@.*,\1,"'
+# Starts MariaDB as root, as the package does when it finds certain files; prints who owns what that writes.
+BOOTSTRAP = """
+cd "$(mktemp -d)" && chown mysql .
+echo "SELECT 1 INTO OUTFILE '$PWD/written';" |
+    mariadbd --skip-innodb --default-storage-engine=MyISAM --bootstrap --datadir="$PWD" --wsrep-on=OFF
+stat --format=%U written && rm -r "$PWD"
+"""
 SUPERUSERS_ONLY = (
     "SET ROLE app_blog",
     "SELECT rolpassword FROM pg_authid",
@@ -90,7 +97,7 @@ def test_an_update_of_mariadb_follows_no_link_among_its_data(sites: LabCluster) 
     sites.ready()
 
 
-def test_root_follows_no_link_in_any_folder_of_mariadbs_user(sites: LabCluster) -> None:
+def test_root_follows_no_link_in_the_folders_that_the_package_gives_away(sites: LabCluster) -> None:
     """The package makes a file in one of them setuid. Holdfast's own programs write in the others."""
     owned = sites.inside("c", "find", "/usr", "/var/lib", "-type", "d", "-user", "mysql", "-prune").split()
     packaged = [each for each in owned if "mysql" in each]
@@ -98,6 +105,10 @@ def test_root_follows_no_link_in_any_folder_of_mariadbs_user(sites: LabCluster) 
     for folder in packaged:
         follow = 'ln -s /etc/passwd "$0/.planted"; cat "$0/.planted" 2>&1; rm "$0/.planted"'
         assert "Too many levels" in sites.inside("c", "sh", "-c", follow, folder)
+
+
+def test_a_server_that_the_package_starts_does_not_stay_root(sites: LabCluster) -> None:
+    assert sites.inside("c", "sh", "-c", BOOTSTRAP).split()[-1] == "mysql"
 
 
 @pytest.mark.parametrize("user", [*MARKS, "mysql"])
