@@ -139,6 +139,9 @@ class HostEntry(Section):
     """One server. You can also give just its address."""
 
     address: Address = Field(examples=["10.77.0.11"], description="Unique IPv4 address inside the network.")
+    public: Address | None = Field(
+        default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that is another one."
+    )
     zone: Zone | None = Field(
         default=None,
         description="Failure domain: what can fail together (rack, room, power feed). By default the host's name: "

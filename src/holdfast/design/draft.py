@@ -163,8 +163,9 @@ def _unused(network: IPv4Network, taken: set[str | None]) -> Iterator[str]:
 
 def _host(name: str, address: str, document: Document) -> Host:
     entry = document.hosts.get(name)
-    zone = entry.zone if isinstance(entry, HostEntry) else None
-    return Host(name, address, zone or name)
+    if not isinstance(entry, HostEntry):
+        return Host(name, address, name)
+    return Host(name, address, entry.zone or name, public=entry.public or "")
 
 
 def _promises(entry: PromisesEntry) -> Promises:

@@ -157,12 +157,17 @@ class Site:
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any."""
+    """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any.
+
+    Engines use ``address`` only. ``public``: where the internet reaches it, "" if unknown. Behind 1:1 NAT no card of
+    the server has that address.
+    """
 
     name: str
     address: str
     zone: str
     site: str = ""
+    public: str = ""
 
 
 @dataclass(frozen=True, slots=True)
