@@ -38,7 +38,10 @@ def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
 @pytest.mark.parametrize(
     ("announce", "said"),
     [
-        ("{key: k}", "either command or dns"),
+        ("{key: k}", "one of provider, command and dns"),
+        ("{provider: hetzner}", "a key for the provider"),
+        ("{provider: hetzner, key: k, endpoint: 'https://192.0.2.1/v1'}", "without a path"),
+        ("{command: move, dry_run: show, endpoint: 'https://192.0.2.1'}", "a provider for its endpoint"),
         ("{command: move}", "command and dry_run together"),
         ("{dns: 192.0.2.53}", "a key for dns"),
         ("{dns: 192.0.2.53, key: k}", "no name to update"),

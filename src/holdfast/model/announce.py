@@ -1,20 +1,30 @@
 """Announcing: how a provider or a name server is told where customers must go."""
 
-from typing import Self
+from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
-from holdfast.model.fields import Address, PackageName, Section, ShellCommand, WordError
+from holdfast.model.fields import Address, Duration, PackageName, Section, ShellCommand, WordError, matching, seconds
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"
+Endpoint = Annotated[
+    str, matching(r"https?://[\w.-]+(:\d+)?", "an address without a path, such as https://192.0.2.1")
+]
 
 
 class Announce(Section):
-    """A command that moves a provider's address, or a name server that takes updates (RFC 2136)."""
+    """A provider or a command that moves the floating address, or a name server that takes updates (RFC 2136)."""
 
+    provider: Literal["hetzner", "digitalocean"] | None = Field(
+        default=None, description="The cloud whose API moves the floating address."
+    )
+    endpoint: Endpoint | None = Field(
+        default=None, description="Another address of that API, for a lab."
+    )
+    takes: Duration = Field(default="15s", description="How long the provider needs to move the address, at most.")
     command: ShellCommand | None = Field(
-        default=None, description="Shell command that directs traffic to the host on which it runs."
+        default=None, description="Or: shell command that directs traffic to the host on which it runs."
     )
     dry_run: ShellCommand | None = Field(
         default=None, description="Shell command that changes nothing, and fails when the key no longer works."
@@ -23,10 +33,21 @@ class Announce(Section):
     dns: Address | None = Field(default=None, description="Or: the primary name server of all your domains.")
     key: str = Field(default="", description="File beside this one with the provider's token, or the TSIG key.")
 
+    @property
+    def takes_s(self) -> int:
+        """How long the provider needs to move the address, at most."""
+        return seconds(self.takes)
+
     @model_validator(mode="after")
     def _is_complete(self) -> Self:
-        if bool(self.command) == bool(self.dns):
-            raise WordError("must have either command or dns")
+        if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
+            raise WordError("must have one of provider, command and dns")
+        if self.provider and not self.key:
+            raise WordError(
+                "must have a key for the provider", "name a file with an API token that may write"
+            )
+        if self.endpoint and not self.provider:
+            raise WordError("must have a provider for its endpoint")
         if bool(self.command) != bool(self.dry_run):
             raise WordError("must have command and dry_run together", "the dry run finds a key that has expired")
         if self.dns and not self.key:

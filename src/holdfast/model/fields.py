@@ -273,6 +273,7 @@ def _form(pattern: str) -> Any:
 
 Address = Annotated[str, PlainValidator(address), WithJsonSchema({"type": "string", "format": "ipv4"})]
 Network = Annotated[str, AfterValidator(network)]
+Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h")]
 Interface = Annotated[str, AfterValidator(interface), _form(INTERFACE)]
 PackageName = Annotated[str, AfterValidator(package), _form(PACKAGE)]
 Domain = Annotated[str, AfterValidator(domain), Field(json_schema_extra={"format": "hostname"})]

@@ -56,8 +56,9 @@ class EntryOptions(Options):
     interface: Interface = Field(default="", description="Interface that carries it; by default the host's own.")
     announce: Announce | None = Field(
         default=None,
-        description="Redirects traffic where the network cannot: `{command, dry_run, packages, key}` moves a "
-        "provider's address, `{dns, key}` points your domains to the site in charge.",
+        description="Redirects traffic where the network cannot: `{provider, key}` moves the address at `hetzner` or "
+        "`digitalocean`, `{command, dry_run, packages, key}` at any other provider; `takes` is the time that they "
+        "need (15s). `{dns, key}` points your domains to the site in charge.",
     )
     acme: str = Field(
         default="",
@@ -76,7 +77,7 @@ class EntryOptions(Options):
     @property
     def moved_by_provider(self) -> bool:
         """Whether a provider routes the floating address. It may then lie outside the hosts' network."""
-        return bool(self.announce and self.announce.command)
+        return bool(self.announce and not self.announce.dns)
 
     @property
     def visited_as(self) -> str:

@@ -6,6 +6,7 @@ from pydantic import Field
 
 from holdfast.model.fields import (
     Command,
+    Duration,
     PackageName,
     Section,
     ShellCommand,
@@ -46,7 +47,6 @@ ImageName = Annotated[
 ]
 RegistryLogin = Annotated[str, matching(r"([A-Za-z0-9][^\s/@]*@[a-z0-9.:-]+)?", "such as me@registry.example.org")]
 Calendar = Annotated[str, matching(r"[A-Za-z0-9*:/,.~ -]+", "a time such as 03:00, hourly or Mon 08:00")]
-Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 30s, 5min or 2h")]
 # What an application names that wants no database.
 NO_DATABASE = "none"
 # Where root keeps hold of the folders of applications, out of their reach.
