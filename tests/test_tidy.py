@@ -71,7 +71,7 @@ LODGERS = {
     "sentinel": "valkey",
 }
 # Names of components that are ordinary words or words of the spec: these may be said anywhere.
-ORDINARY = {"app", "base", "pki", "firewall", "hardware", "watcher"}
+ORDINARY = {"app", "base", "pki", "firewall", "hardware", "watcher", "wireguard"}
 # Words said outside their home that are tolerated, each with its reason.
 SAID_OUTSIDE = {
     # Debian's package would make a database of its own while the image is built, before any design is applied.

@@ -25,7 +25,8 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
         yield FieldError(("network",), f"no host is in the network {document.network}", f"write {network}")
     for address, (owner, *others) in grouped((address, name) for name, address in addresses.items()).items():
         message = f"duplicate address {address}: host {owner} has it already"
-        yield from (FieldError(("hosts", name, "address"), message, "every host has its own") for name in others)
+        hint = "give it another address inside the tunnel" if document.wireguard else "every host has its own"
+        yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
     if not document.sites:
         yield from misplaced(network, document.network is not None, addresses)
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
@@ -35,7 +36,8 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
 
 def addresses_of(document: Document) -> Addresses:
     """Return the address of each host, in whichever form it is written."""
-    return {name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()}
+    found = {name: entry.address if isinstance(entry, HostEntry) else entry for name, entry in document.hosts.items()}
+    return {name: address for name, address in found.items() if address}
 
 
 def network_of(given: IPv4Network | None, addresses: Addresses) -> IPv4Network:

@@ -138,7 +138,12 @@ KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ stands for your ow
 class HostEntry(Section):
     """One server. You can also give just its address."""
 
-    address: Address = Field(examples=["10.77.0.11"], description="Unique IPv4 address inside the network.")
+    address: Address | None = Field(
+        default=None,
+        examples=["10.77.0.11"],
+        description="Unique IPv4 address inside the network. Required, except with wireguard: there it is the "
+        "address inside the tunnel, and by default follows from the host's name.",
+    )
     public: Address | None = Field(
         default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that is another one."
     )
@@ -277,6 +282,11 @@ class Document(Section):
     hosts: dict[HostName, HostForm] = Field(
         json_schema_extra={"minProperties": 1},
         description="The servers: name (a DNS label) → address, or address and zone.",
+    )
+    wireguard: bool = Field(
+        default=False,
+        description="All traffic between hosts goes through a WireGuard network. A host that is given as just an "
+        "address has it as its public one. Set it before the first apply.",
     )
     sites: dict[LayerName, SiteEntry] = Field(
         default_factory=dict, description="Two sites: a standby follows the site in charge and can take over."

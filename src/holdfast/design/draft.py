@@ -14,6 +14,7 @@ from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.field_validation import validate
 from holdfast.design.schema import engines, keys_at, schema
 from holdfast.design.sites import site_faults, unfit, with_sites
+from holdfast.design.tunnel import among_strangers, tunnel_faults, tunnelled
 from holdfast.design.validation_messages import FieldError, Known, once
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
@@ -52,6 +53,7 @@ def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft
     served = _served(components)
     document, formal = validate(Document, data, (), served.known, _STAND_INS)
     assert document is not None, "stand-ins make a document of anything"
+    document = tunnelled(document)
     names, declared = frozenset(_mapping(data, "hosts")), _mapping(data, "layers")
     found = {
         name: _layer(name, declared[name], document.layers.get(name), names, served) for name in sorted(declared)
@@ -62,7 +64,9 @@ def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft
     if document.sites and not of_sites:
         spec = with_sites(spec, document)
         of_sites = tuple(unfit(spec, document, components))
-    every = once((*formal, *of_layers, *of_sites, *violations(document, data)))
+    # Public addresses lie in no common network either, which would only hide the cause.
+    between = tuple(among_strangers(document)) or (*of_sites, *violations(document, data))
+    every = once((*formal, *of_layers, *tunnel_faults(document, data), *between))
     return Draft(spec, every, frozenset(declared) - frozenset(layers))
 
 
@@ -149,6 +153,7 @@ def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
         patch_every=document.patch.every,
+        wireguard=document.wireguard,
     )
 
 

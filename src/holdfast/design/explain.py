@@ -59,7 +59,7 @@ def as_json(found: Iterable[Setting]) -> list[dict[str, Any]]:
 
 def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
     """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
-    yield (), Document, {"name": spec.name, "network": str(spec.network)}
+    yield (), Document, {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard}
     for host in spec.hosts:
         at_site = {"site": host.site} if host.site else {}
         yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **at_site}

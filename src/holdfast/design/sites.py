@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Address
 
-from holdfast.design.cross_field_rules import misplaced, network_of
+from holdfast.design.cross_field_rules import addresses_of, misplaced, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
@@ -63,7 +63,7 @@ def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
 def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
     """Yield addresses outside the network of their site, and layers that cannot run at two sites."""
     for site in spec.sites:
-        hosts = (host for host in spec.at(site.name).hosts if host.name in document.hosts)
+        hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
         for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
             yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
         vip = document.sites[site.name].vip

@@ -243,7 +243,8 @@ class Spec:
     """A whole ``cluster.yaml``; hosts and layers are sorted by name, so order of keys never matters.
 
     ``sources``: directories that layers name. ``given``: variables of layers whose values operators have set.
-    ``rotation``: how far the replacement of secrets is, as the vault has it.
+    ``rotation``: how far the replacement of secrets is, as the vault has it. ``wireguard``: the addresses of hosts
+    lie inside a tunnel, whose packets travel between their public ones.
 
     ``sites``: none or two, the standby last. Components see one site's part of the file (see `at`): then ``site``
     is that site, and ``other`` the part of the other one.
@@ -258,6 +259,7 @@ class Spec:
     drills_allowed: bool = False
     drills_stop_s: float = 120.0
     patch_every: str = ""
+    wireguard: bool = False
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     rotation: Phase = Phase.NONE

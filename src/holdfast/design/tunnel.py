@@ -1,0 +1,89 @@
+"""The addresses of hosts inside WireGuard and outside it, and which hosts cannot do without it."""
+
+from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+from zlib import crc32
+
+from holdfast.design.cross_field_rules import addresses_of, network_of
+from holdfast.design.document import Document, HostEntry
+from holdfast.design.sites import site_of
+from holdfast.design.validation_messages import FieldError
+from holdfast.model.grouping import grouped
+
+# Of the first site and of the standby. Large, so that two names rarely get the same address.
+NETWORK, STANDBY_NETWORK = IPv4Network("10.213.0.0/16"), IPv4Network("10.214.0.0/16")
+# They stand for public addresses in pages and labs, as 192.0.2.0/24 stands for a network of one's own.
+_EXAMPLES = (IPv4Network("198.51.100.0/24"), IPv4Network("203.0.113.0/24"))
+
+
+def is_public(address: str) -> bool:
+    """Tell whether an address is one of the internet."""
+    found = IPv4Address(address)
+    return found.is_global or any(found in each for each in _EXAMPLES)
+
+
+def tunnelled(document: Document) -> Document:
+    """Return a document with ``wireguard`` as if all addresses and networks were written out; any other as it is."""
+    if not document.wireguard:
+        return document
+    written = {
+        name: entry if isinstance(entry, HostEntry) else HostEntry(public=entry)
+        for name, entry in document.hosts.items()
+    }
+    document = document.model_copy(update={"hosts": written})
+    hosts = {
+        name: entry.model_copy(update={"address": entry.address or derived(name, _network(document, name))})
+        for name, entry in written.items()
+    }
+    networks = {site_of(document, name): _network(document, name) for name in hosts}
+    if not document.sites:
+        return document.model_copy(update={"hosts": hosts, "network": document.network or networks.get("")})
+    sites = {name: each.model_copy(update={"network": networks.get(name)}) for name, each in document.sites.items()}
+    return document.model_copy(update={"hosts": hosts, "sites": sites})
+
+
+def derived(host: str, network: IPv4Network) -> str:
+    """Return an address that follows from the name of a host: no other host that comes or goes changes it."""
+    return str(network[1 + crc32(host.encode()) % (network.num_addresses - 2)])
+
+
+def _network(document: Document, host: str) -> IPv4Network:
+    """Return the network of a host's site: the one given, else ours, unless the addresses given lie elsewhere."""
+    name = site_of(document, host)
+    site = document.sites.get(name)
+    given, default = (None, STANDBY_NETWORK) if site and site.standby else (document.network, NETWORK)
+    addresses = {each: text for each, text in addresses_of(document).items() if site_of(document, each) == name}
+    return (site and site.network) or given or network_of(default, addresses)
+
+
+def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[FieldError]:
+    """Yield what hosts lack with or without WireGuard. ``document`` is `tunnelled`; ``data``: as it was written."""
+    needed = "public" if document.wireguard else "address"
+    entries = {name: entry for name, entry in document.hosts.items() if isinstance(entry, HostEntry)}
+    for name in entries:
+        if isinstance(data["hosts"][name], dict) and needed not in data["hosts"][name]:
+            hint = "the other hosts reach it there" if document.wireguard else ""
+            yield FieldError(("hosts", name), f"missing key {needed!r} in host {name}", hint, lacks=needed)
+    if not document.wireguard:
+        return
+    for name, entry in entries.items():
+        if entry.address and is_public(entry.address):
+            message = f"address {entry.address} of host {name} is public, but is that inside the tunnel"
+            yield FieldError(("hosts", name, "address"), message, "leave it out, or take a private one")
+    for public, (owner, *others) in grouped((entry.public, name) for name, entry in entries.items()).items():
+        message = f"duplicate public address {public}: host {owner} has it already"
+        yield from (
+            FieldError(("hosts", name, "public"), message, "every host has its own") for name in others if public
+        )
+
+
+def among_strangers(document: Document) -> Iterator[FieldError]:
+    """Yield a fault when hosts would talk to each other across the internet without WireGuard."""
+    public = sorted(name for name, address in addresses_of(document).items() if is_public(address))
+    if not document.wireguard and (len(public) > 1 or (public and document.sites)):
+        yield FieldError(
+            ("hosts", public[0], "address"),
+            f"{', '.join(public)} would talk over public addresses, and not all traffic between hosts is encrypted",
+            "write wireguard: true, or give each host its address in a private network, and this one as public",
+        )
