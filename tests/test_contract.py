@@ -38,7 +38,7 @@ SOURCE_DIGEST = "0" * 64
 # Nor with every line of a program that several services share.
 PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
 # Units of the operating system that every machine has; a file may reload or restart them.
-OF_THE_SYSTEM = {"systemd-journald.service", "systemd-sysctl.service", "systemd-networkd.service"}
+OF_THE_SYSTEM = {"ssh.service", "systemd-journald.service", "systemd-sysctl.service", "systemd-networkd.service"}
 
 LARGE = """
 name: large

@@ -10,8 +10,9 @@ from holdfast.model.errors import Exit
 
 PRODUCTION = """
 name: shop
-hosts: {a: 192.0.2.11, b: {address: 192.0.2.12, zone: rack2}, c: 192.0.2.13}
-ssh: {user: ops}
+hosts: {a: 192.0.2.11, b: {address: 192.0.2.12, zone: rack2, public: 203.0.113.12, ssh: ops-b}, c: 192.0.2.13}
+ssh: {user: ops, jump: ops-bastion}
+time_servers: [192.0.2.1]
 layers:
   edge: {vip: 192.0.2.100, acme: ops@example.org, interface: bond0}
   app: {source: app, command: run, domains: [shop.example.org], environment: {RATE: 1.50},
@@ -36,10 +37,19 @@ def test_the_copy_needs_no_secret_and_names_nothing_of_production(desk: Desk) ->
         assert code == Exit.OK, said
     assert "layers.backup.to" in said
     copy = desk.folder / "trial/cluster.yaml"
-    assert [word for word in ("192.0.2", "ops", "bond0", " to:", ".url") if word in copy.read_text()] == []
+    assert [word for word in ("192.0.2", "203.0", "ops", "bond0", " to:", ".url") if word in copy.read_text()] == []
     assert "RATE: 1.50" in copy.read_text()
     spec = load(copy)
     assert (spec.host("b").address, spec.entry.vip) == ("10.77.0.12", "10.77.0.100")
+
+
+def test_the_copy_of_a_tunnel_leads_to_no_public_address(desk: Desk) -> None:
+    hosts = "{a: 203.0.113.2, b: {public: 198.51.100.3}}"
+    (desk.folder / "cluster.yaml").write_text(f"name: x\nwireguard: true\nhosts: {hosts}\nlayers: {{cache: {{}}}}\n")
+    assert desk.holdfast("lab", "copy", "trial", "--network", "172.30.0.0/16")[0] == Exit.OK
+    assert {(host.address[:7], host.public) for host in load(desk.folder / "trial/cluster.yaml").hosts} == {
+        ("172.30.", "")
+    }
 
 
 @pytest.mark.parametrize(

@@ -68,3 +68,10 @@ def test_a_new_host_key_is_believed_only_when_it_was_given(tmp_path: Path) -> No
     assert not known.accepts(where.address, OLD.line)
     # A second run after an interruption asks nobody.
     accept_host_key(where, NEW, [], yes=True)
+
+
+def test_a_pinned_host_key_is_changed_in_the_file_only(tmp_path: Path) -> None:
+    where = Address("c", "10.0.0.3", 22, "root", None, tmp_path / "known_hosts.json", host_key=OLD.fingerprint)
+    with pytest.raises(RunError, match=r"write it into hosts\.c\.host_key"):
+        accept_host_key(where, NEW, [NEW.fingerprint], yes=True)
+    accept_host_key(where, OLD, [], yes=True)

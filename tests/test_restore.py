@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holdfast.cli.common import parse_time
-from holdfast.cli.restore import refuse_irreversible, refuse_unreachable, ssh_command
+from holdfast.cli.restore import refuse_irreversible, refuse_unreachable
 from holdfast.components.postgres.operations import read_moments
 from holdfast.components.postgres.service import recovery_target, start
 from holdfast.components.postgres.service.partial_restore import meant
@@ -22,7 +22,6 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.task import Task
 from holdfast.runner.operation import Operation, open_copy, prove, restoration
-from holdfast.wire.base import Address
 from sqlkit import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
@@ -260,17 +259,6 @@ def test_a_copy_is_made_where_nobody_leads() -> None:
 def test_a_moment_tells_the_archive_what_to_give(more: dict[str, Any], target: tuple[str, ...]) -> None:
     note = {"at": None, "what": "", "to": ["time", "2026-12-18 14:00:00+00"], **more}
     assert read_moments(Output(0, json.dumps([note])))[0].arguments == target
-
-
-@pytest.mark.parametrize(
-    ("user", "port", "key", "line"),
-    [
-        ("root", 22, None, "ssh -t root@10.5.0.2 psql -h '/a b'"),
-        ("admin", 2222, Path("k"), "ssh -t -p 2222 -i k admin@10.5.0.2 sudo psql -h '/a b'"),
-    ],
-)
-def test_the_line_that_opens_a_copy_can_be_pasted(user: str, port: int, key: Path | None, line: str) -> None:
-    assert ssh_command(Address("b", "10.5.0.2", port, user, key, Path("known")), ("psql", "-h", "/a b")) == line
 
 
 # What comes back of it

@@ -34,8 +34,8 @@ def join(
     recovery key, which it takes from HOLDFAST_RECOVERY_KEY or from this folder, or else asks for. If all servers are
     new, they fetch the state from the storage of the backups.
 
-    A new folder accepts any SSH host key, unless HOLDFAST_HOST_KEYS has the content of an operator's
-    .holdfast/known_hosts.json.
+    A new folder accepts any SSH host key, unless the cluster file pins it or HOLDFAST_HOST_KEYS has the content of an
+    operator's .holdfast/known_hosts.json.
     """
     cluster = open_cluster(file)
     _pin_host_keys(file, cluster.design.spec)
@@ -65,10 +65,10 @@ def _pin_host_keys(file: Path, spec: Spec) -> None:
         keys = dict(json.loads(given))
     except (ValueError, TypeError):
         raise UsageError(f"{HOST_KEYS_VARIABLE} is not the content of a .holdfast/known_hosts.json") from None
-    for where in (address_of(file, spec, host.name) for host in spec.hosts):
+    for where in (address_of(file, spec, host.name) for host in spec.hosts if not host.host_key):
         if where.address not in keys:
             raise UsageError(
-                f"{HOST_KEYS_VARIABLE} has no key for {where.host} ({where.address}): run holdfast plan on your own "
+                f"{HOST_KEYS_VARIABLE} has no key for {where}: run holdfast plan on your own "
                 "computer, and set it to your .holdfast/known_hosts.json again"
             )
         KnownKeys(where.known_keys).learn(where.address, keys[where.address])

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
+from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab_copy, open_design
 from holdfast.cli.terminal import Format, OutputOption, emit, say, under_way
 from holdfast.design.design import Design, plain
-from holdfast.design.lab_copy import HEADING, rewritten
+from holdfast.design.lab_copy import rewritten
 from holdfast.design.load import cluster_text
 from holdfast.host import files
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
@@ -47,7 +47,7 @@ def lab_copy(
     certificate. It has no data and no secrets of production.
     """
     copy, target = rewritten(cluster_text(file), file.resolve(), network), folder / CLUSTER_FILE
-    if any(folder.glob("*")) and not (target.is_file() and target.read_text().startswith(HEADING)):
+    if any(folder.glob("*")) and not is_lab_copy(target):
         raise UsageError(f"{folder} is not empty, and holds no earlier copy: name a new folder")
     folder.mkdir(parents=True, exist_ok=True)
     target.write_text(copy.text)

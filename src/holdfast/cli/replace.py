@@ -92,15 +92,20 @@ def refuse_without_backups(design: Design, vault: Vault) -> None:
 
 def accept_host_key(where: Address, key: HostKey, expected: list[str], yes: bool) -> None:
     """Accept the machine's SSH host key when it is an expected one, or when the person at the terminal says so."""
+    if where.host_key and where.host_key != key.fingerprint:
+        raise RunError(
+            f"{where} shows the SSH host key {key.fingerprint}: if it is the right one, "
+            f"write it into hosts.{where.host}.host_key"
+        )
     if expected and key.fingerprint not in expected:
         shown = " or ".join(expected)
-        raise RunError(f"{where.host} ({where.address}) shows the SSH host key {key.fingerprint}, not {shown}")
+        raise RunError(f"{where} shows the SSH host key {key.fingerprint}, not {shown}")
     known = KnownKeys(where.known_keys)
     if known.get(where.address) == key.line:
         say(f"{where.host} shows the SSH host key that is known: continuing an interrupted replacement")
         return
-    if not expected:
-        say(f"the machine at {where.address} shows the SSH host key {key.fingerprint}")
+    if not expected and not where.host_key:
+        say(f"the machine at {where.destination} shows the SSH host key {key.fingerprint}")
         say("on its own console, for comparison: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
         if yes:
             raise RunError(

@@ -43,7 +43,7 @@ from holdfast.runner.operation import (
     restore_part,
 )
 from holdfast.views.changes import step_lines
-from holdfast.wire.base import Address
+from holdfast.wire.ssh import ssh_command
 
 
 def restore(
@@ -198,14 +198,6 @@ def _restore_part(
 def _refuse_unfinished(target: RecoveryTarget) -> None:
     if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
-
-
-def ssh_command(where: Address, command: tuple[str, ...]) -> str:
-    """Return the line by which a person runs a command as root on a host, with a terminal."""
-    port = ("-p", str(where.port)) if where.port != 22 else ()
-    key = ("-i", str(where.key)) if where.key else ()
-    as_root = ("sudo",) if where.user != "root" else ()
-    return shlex.join(("ssh", "-t", *port, *key, f"{where.user}@{where.address}", *as_root, *command))
 
 
 def _wanted(to: str, before_drop: bool, latest: bool, undo: bool, now: datetime) -> tuple[str, tuple[str, ...]]:

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
 
-from holdfast.model.fields import Address, Section, WordError, matching, shown
+from holdfast.model.fields import DOMAIN, Address, Section, WordError, matching, shown
 from holdfast.model.spec import Durability, SitePromises
 from holdfast.model.ssh_keys import public_key
 
@@ -133,6 +133,26 @@ Zone = Annotated[str, matching(r"[\w][\w .:/-]{0,62}", "a short name such as rac
 User = Annotated[str, matching("[a-z_][a-z0-9_-]{0,31}", "the name of a user")]
 
 KeyFile = Annotated[str, matching("(~/|[^~]|$).*", "a path; ~ stands for your own folder only")]
+# These reach the command line of ssh, and by a ProxyCommand a shell.
+_SSH_NAME = r"\w[\w.-]*"
+Destination = Annotated[
+    str,
+    matching(
+        f"{_SSH_NAME}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*",
+        "an address, a DNS name, or a Host of ~/.ssh/config",
+        "user and port go into ssh.user and ssh.port, or into ~/.ssh/config",
+    ),
+]
+Jump = Annotated[str, matching(f"(({_SSH_NAME}@)?{_SSH_NAME}(:[0-9]{{1,5}})?)?", "[user@]host[:port]")]
+Fingerprint = Annotated[
+    str,
+    matching(
+        "SHA256:[A-Za-z0-9+/]{43}",
+        "a fingerprint such as SHA256:…",
+        "on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub",
+    ),
+]
+TimeServer = Annotated[str, matching(DOMAIN, "a DNS name or an IPv4 address")]
 
 
 class HostEntry(Section):
@@ -146,6 +166,16 @@ class HostEntry(Section):
     )
     public: Address | None = Field(
         default=None, examples=["203.0.113.11"], description="Its public IPv4 address, if that is another one."
+    )
+    ssh: Destination | None = Field(
+        default=None,
+        examples=["db1.example.org"],
+        description="What your computer connects to: an address, a DNS name, or a `Host` of `~/.ssh/config`. By "
+        "default `public`, or else `address`.",
+    )
+    host_key: Fingerprint | None = Field(
+        default=None,
+        description="Fingerprint of its Ed25519 SSH host key: `SHA256:…`. By default the first key seen is trusted.",
     )
     zone: Zone | None = Field(
         default=None,
@@ -229,8 +259,17 @@ PublicKey = Annotated[str, AfterValidator(public_key)]
 class SshEntry(Section):
     """How the servers are reached."""
 
-    user: User = Field(default="root", description="User to log in as: root, or one with sudo without a password.")
-    port: int = Field(default=22, ge=1, le=65535, description="Port of sshd.")
+    user: User = Field(
+        default="root",
+        description="User to log in as: root, or one with sudo without a password. Without this key and `operators`, "
+        "a `User` in `~/.ssh/config` counts.",
+    )
+    port: int = Field(default=22, ge=1, le=65535, description="Port on which sshd listens; the firewall opens it.")
+    jump: Jump = Field(
+        default="",
+        examples=["ops@bastion.example.org"],
+        description="Jump host through which all servers are reached, as for `ssh -J`: `[user@]host[:port]`.",
+    )
     key: KeyFile = Field(default="", description="Private key file; by default the agent's keys and the usual files.")
     operators: dict[OperatorName, PublicKey] = Field(
         default_factory=dict,
@@ -299,5 +338,10 @@ class Document(Section):
         default_factory=PromisesEntry, description="Recovery and durability targets, which drills measure."
     )
     ssh: SshEntry = Field(default_factory=SshEntry, description="How Holdfast connects to the servers.")
+    time_servers: tuple[TimeServer, ...] = Field(
+        default_factory=tuple,
+        examples=[["ntp1.example.org", "ntp2.example.org"]],
+        description="NTP servers that all hosts prefer to Debian's pool.",
+    )
     drills: DrillsEntry = Field(default_factory=DrillsEntry, description="Settings for fault injection.")
     patch: PatchEntry = Field(default_factory=PatchEntry, description="Security updates on a schedule.")

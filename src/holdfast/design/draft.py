@@ -9,7 +9,7 @@ from typing import Any
 
 from holdfast.design.cache_per_app import split_caches
 from holdfast.design.cross_field_rules import addresses_of, network_of, unknown_hosts, violations
-from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry
+from holdfast.design.document import Document, HostEntry, LayerEntry, PromisesEntry, SshEntry
 from holdfast.design.errors import did_you_mean, nearest
 from holdfast.design.field_validation import validate
 from holdfast.design.schema import engines, keys_at, schema
@@ -149,11 +149,12 @@ def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]
         hosts=tuple(_host(name, addresses.get(name) or next(spare), document) for name in sorted(names)),
         layers=split_caches(layers),
         promises=_promises(document.promises),
-        ssh=Ssh(document.ssh.user, document.ssh.port, document.ssh.key, dict(sorted(document.ssh.operators.items()))),
+        ssh=_ssh(document.ssh),
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
         patch_every=document.patch.every,
         wireguard=document.wireguard,
+        time_servers=document.time_servers,
     )
 
 
@@ -170,7 +171,20 @@ def _host(name: str, address: str, document: Document) -> Host:
     entry = document.hosts.get(name)
     if not isinstance(entry, HostEntry):
         return Host(name, address, name)
-    return Host(name, address, entry.zone or name, public=entry.public or "")
+    return Host(
+        name,
+        address,
+        entry.zone or name,
+        public=entry.public or "",
+        ssh=entry.ssh or "",
+        host_key=entry.host_key or "",
+    )
+
+
+def _ssh(entry: SshEntry) -> Ssh:
+    # The list of operators protects from a lockout only if all log in as the user whose keys it manages.
+    names_user = "user" in entry.model_fields_set or bool(entry.operators)
+    return Ssh(entry.user, entry.port, entry.key, dict(sorted(entry.operators.items())), entry.jump, names_user)
 
 
 def _promises(entry: PromisesEntry) -> Promises:

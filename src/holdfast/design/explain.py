@@ -59,10 +59,12 @@ def as_json(found: Iterable[Setting]) -> list[dict[str, Any]]:
 
 def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], dict[str, Any]]]:
     """Yield every mapping of the file: its path, the model that describes its keys, and their values."""
-    yield (), Document, {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard}
+    clock = {"time_servers": list(spec.time_servers)} if spec.time_servers else {}
+    yield (), Document, {"name": spec.name, "network": str(spec.network), "wireguard": spec.wireguard, **clock}
     for host in spec.hosts:
-        at_site = {"site": host.site} if host.site else {}
-        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **at_site}
+        optional = {"public": host.public, "ssh": host.ssh, "host_key": host.host_key, "site": host.site}
+        given = {key: each for key, each in optional.items() if each}
+        yield ("hosts", host.name), HostEntry, {"address": host.address, "zone": host.zone, **given}
     for site in spec.sites:
         values = {"standby": site.standby, "network": str(site.network), "vip": site.vip or None}
         yield ("sites", site.name), SiteEntry, values
@@ -73,7 +75,8 @@ def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], di
     yield ("promises",), PromisesEntry, {**_objectives(spec.promises), "durability": spec.promises.durability.value}
     if spec.sites:
         yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)
-    yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key}
+    jump = {"jump": spec.ssh.jump} if spec.ssh.jump else {}
+    yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key, **jump}
     yield ("drills",), DrillsEntry, {"allowed": spec.drills_allowed, "stop_after": duration(spec.drills_stop_s)}
     yield ("patch",), PatchEntry, {"every": spec.patch_every}
 

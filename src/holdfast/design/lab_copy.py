@@ -15,8 +15,10 @@ from holdfast.model.errors import UsageError
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# A lab has a login of its own.
-_NOT_IN_LAB = ("ssh",)
+# A lab has a login of its own, the clock of its computer, and a private network.
+_NOT_IN_LAB = ("ssh", "time_servers", "wireguard")
+# These would lead to the real server.
+_NOT_OF_MACHINES = ("public", "ssh", "host_key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +38,18 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
     if spec.sites:
         raise UsageError(f"{file} has two sites, and a copy has one network: copy it without its standby site")
     yaml.preserve_quotes = True
-    data = _replaced(yaml.load(text), _addresses(spec, network))
+    moved = _addresses(spec, network)
+    data = _replaced(yaml.load(text), moved)
     data["network"] = str(network)
     left_out = [key for key in _NOT_IN_LAB if data.pop(key, None)]
+    for host in spec.hosts:
+        entry = data["hosts"][host.name]
+        if isinstance(entry, dict):
+            left_out += [f"hosts.{host.name}.{key}" for key in _NOT_OF_MACHINES if entry.pop(key, None)]
+            entry["address"] = moved[host.address]
+        else:
+            # With a tunnel between the hosts, this was the public address.
+            data["hosts"][host.name] = moved[host.address]
     for name, options in data["layers"].items():
         if not options:
             continue

@@ -161,7 +161,8 @@ class Host:
     """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any.
 
     Engines use ``address`` only. ``public``: where the internet reaches it, "" if unknown. Behind 1:1 NAT no card of
-    the server has that address.
+    the server has that address. ``ssh``: what the operator connects to, "" for the default. ``host_key``: the
+    fingerprint of its SSH host key, if that is pinned.
     """
 
     name: str
@@ -169,6 +170,8 @@ class Host:
     zone: str
     site: str = ""
     public: str = ""
+    ssh: str = ""
+    host_key: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,12 +224,17 @@ class SitePromises:
 
 @dataclass(frozen=True, slots=True)
 class Ssh:
-    """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed."""
+    """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed.
+
+    ``names_user``: the file says who the user is. Otherwise ``~/.ssh/config`` may name another one than root.
+    """
 
     user: str
     port: int
     key: str
     operators: Mapping[str, str] = field(default_factory=dict)
+    jump: str = ""
+    names_user: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,6 +268,7 @@ class Spec:
     drills_stop_s: float = 120.0
     patch_every: str = ""
     wireguard: bool = False
+    time_servers: tuple[str, ...] = ()
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     rotation: Phase = Phase.NONE

@@ -35,8 +35,11 @@ class RefusedError(Exception):
 class Address:
     """Where a machine is and who we are there; ``known_keys`` is the file of host keys seen before.
 
+    ``address``: the one in the cluster, by which its host key is remembered. ``name``: what ``ssh`` would be given to
+    reach it, if that is something else. ``user``: "" leaves the choice to ``~/.ssh/config``; by default it is root.
     ``keepalive_timeout_s``: a connection over which nothing comes for so long is given up.
     ``listed``: if there are any, only these public keys are used to log in.
+    ``host_key``: the fingerprint that it must show, if one is pinned. ``in_lab``: ``~/.ssh/config`` does not apply.
     """
 
     host: str
@@ -47,6 +50,18 @@ class Address:
     known_keys: Path
     keepalive_timeout_s: float = 15.0
     listed: tuple[str, ...] = ()
+    name: str = ""
+    jump: str = ""
+    host_key: str = ""
+    in_lab: bool = False
+
+    @property
+    def destination(self) -> str:
+        """What ``ssh`` would be given."""
+        return self.name or self.address
+
+    def __str__(self) -> str:
+        return f"{self.host} ({self.destination})"
 
 
 class Wire(Protocol):

@@ -15,9 +15,8 @@ from holdfast.host import files
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
+from holdfast.wire.route import ProxyError, Route, dialled, route_to
 
-# A dead host is told apart from a slow one early: TCP answers within a round trip, a busy sshd does not.
-DIAL_TIMEOUT_S = 3.0
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
 _ONLY_LISTED = (
@@ -25,6 +24,8 @@ _ONLY_LISTED = (
     "or ask a colleague to apply your new one"
 )
 _KEY_EXCHANGE = ["curve25519-sha256"]
+# A server has several host keys. People compare and pin this one; the library would ask for another one first.
+_ED25519_FIRST = "^ssh-ed25519"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,20 +71,36 @@ class KnownKeys:
 
 
 class _Client(asyncssh.SSHClient):
-    def __init__(self, known: KnownKeys, address: str) -> None:
-        self._known = known
-        self._address = address
+    def __init__(self, where: Address) -> None:
+        self._where = where
 
     def validate_host_public_key(self, host: str, addr: str, port: int, key: asyncssh.SSHKey) -> bool:
-        return self._known.accepts(self._address, key.export_public_key("openssh").decode().strip())
+        return is_trusted(self._where, _host_key(key))
+
+
+def is_trusted(where: Address, key: HostKey) -> bool:
+    """Tell whether a machine shows the key that is pinned, or else the one seen before. It is remembered then."""
+    known = KnownKeys(where.known_keys)
+    if where.host_key and where.host_key != key.fingerprint:
+        return False
+    if where.host_key and known.get(where.address) != key.line:
+        known.learn(where.address, key.line)
+    return known.accepts(where.address, key.line)
+
+
+def _host_key(key: asyncssh.SSHKey) -> HostKey:
+    return HostKey(key.export_public_key("openssh").decode().strip(), key.get_fingerprint())
 
 
 class SshWire:
-    """An open SSH connection to one machine."""
+    """An open SSH connection to one machine. ``below``: what carries it, and is closed after it."""
 
-    def __init__(self, host: str, connection: asyncssh.SSHClientConnection, sudo: bool) -> None:
+    def __init__(
+        self, host: str, connection: asyncssh.SSHClientConnection, sudo: bool, below: contextlib.AsyncExitStack
+    ) -> None:
         self._host = host
         self._connection = connection
+        self._below = below
         self._prefix = ("sudo", "-n") if sudo else ()
         self._forwards: dict[tuple[str, int], asyncio.Task[asyncssh.SSHListener]] = {}
         self._idle: dict[str, asyncssh.SSHClientProcess[bytes] | None] = {}
@@ -161,8 +178,9 @@ class SshWire:
 
     async def close(self) -> None:
         """Close the connection, and every forwarded port with it."""
-        self._connection.close()
-        await self._connection.wait_closed()
+        async with self._below:
+            self._connection.close()
+            await self._connection.wait_closed()
 
     def _command(self, argv: Sequence[str]) -> str:
         # The only place where an argument vector becomes a shell string.
@@ -203,81 +221,120 @@ def _reason(error: Exception) -> str:
 
 async def connect(where: Address) -> SshWire:
     """Open a connection. Raises WireError with the reason in words."""
-    known = KnownKeys(where.known_keys)
-    async with _explained(where):
-        line = await asyncio.wait_for(_dial(where), DIAL_TIMEOUT_S)
-        connection = await asyncio.wait_for(_open(where, known, line), LOGIN_TIMEOUT_S)
-    return SshWire(where.host, connection, sudo=where.user != "root")
+    async with _explained(where) as route, contextlib.AsyncExitStack() as stack:
+        line = await stack.enter_async_context(dialled(route))
+        connection = await stack.enter_async_context(
+            await asyncio.wait_for(_open(where, route, line), LOGIN_TIMEOUT_S)
+        )
+        if route.port != where.port:
+            await asyncio.wait_for(_refuse_other_port(where, connection), LOGIN_TIMEOUT_S)
+        return SshWire(where.host, connection, route.user != "root", stack.pop_all())
+
+
+async def _refuse_other_port(where: Address, connection: asyncssh.SSHClientConnection) -> None:
+    """Raise WireError if we came in at a port that the firewall would close."""
+    port = _text((await connection.run("printenv SSH_CONNECTION")).stdout).strip().rpartition(" ")[2]
+    if port != str(where.port):
+        raise WireError(
+            f"{where}: ~/.ssh/config leads to port {port or 'unknown'} of its sshd, and the firewall opens only "
+            f"{where.port}: set ssh.port in the cluster file to the port on which sshd listens"
+        )
 
 
 async def shown_key(where: Address) -> HostKey:
     """Return the SSH host key that a machine shows now, known or not. Raises WireError."""
-    async with _explained(where):
-        line = await asyncio.wait_for(_dial(where), DIAL_TIMEOUT_S)
-        asked = asyncssh.get_server_host_key(where.address, sock=line, kex_algs=_KEY_EXCHANGE, config=None)
+    async with _explained(where) as route, dialled(route) as line:
+        asked = asyncssh.get_server_host_key(
+            where.destination, sock=line, kex_algs=_KEY_EXCHANGE, server_host_key_algs=_ED25519_FIRST, config=None
+        )
         key = await asyncio.wait_for(asked, LOGIN_TIMEOUT_S)
     if key is None:
-        raise WireError(f"{where.host} ({where.address}): shows no SSH host key")
-    return HostKey(key.export_public_key("openssh").decode().strip(), key.get_fingerprint())
+        raise WireError(f"{where}: shows no SSH host key")
+    return _host_key(key)
+
+
+def ssh_command(where: Address, command: Sequence[str]) -> str:
+    """Return the line by which a person runs a command as root on a host, with a terminal."""
+    route = route_to(where)
+    options = {
+        "-F": "none" if where.in_lab else "",
+        "-J": where.jump,
+        "-p": str(route.port) if route.port != 22 else "",
+        "-i": str(where.key or ""),
+    }
+    words = (word for option in options.items() if option[1] for word in option)
+    as_root = ("sudo",) if route.user != "root" else ()
+    return shlex.join(("ssh", "-t", *words, f"{route.user}@{where.destination}", *as_root, *command))
 
 
 @contextlib.asynccontextmanager
-async def _explained(where: Address) -> AsyncIterator[None]:
-    """Turn what can go wrong at the door into a WireError with the reason in words."""
+async def _explained(where: Address) -> AsyncIterator[Route]:
+    """Yield the way to a machine, and turn what can go wrong on it into a WireError with the reason in words."""
     try:
-        yield
+        route = route_to(where)
+    except (ValueError, OSError) as error:
+        raise WireError(f"{where}: ~/.ssh/config cannot be read: {error}") from error
+    try:
+        yield route
     except TimeoutError:
-        raise WireError(f"{where.host} ({where.address}): no answer on port {where.port}") from None
+        through = f" through {shlex.join(route.proxy)}" if route.proxy else ""
+        raise WireError(f"{where}: no answer on port {route.port}{through}") from None
+    except ProxyError as error:
+        raise WireError(f"{where}: no way through {shlex.join(route.proxy)}: {error}") from error
     except asyncssh.HostKeyNotVerifiable:
+        expected = f"in hosts.{where.host}.host_key" if where.host_key else "seen before"
+        first = "pin its new key, then " if where.host_key else ""
         raise WireError(
-            f"{where.host} ({where.address}): its SSH host key is not the one seen before; "
-            f"if the machine was rebuilt or replaced on purpose: holdfast replace {where.host}"
+            f"{where}: its SSH host key is not the one {expected}; "
+            f"if the machine was rebuilt or replaced on purpose: {first}holdfast replace {where.host}"
         ) from None
     except asyncssh.PermissionDenied:
         hint = f"; {_ONLY_LISTED}" if where.listed else ""
-        raise WireError(f"{where.host} ({where.address}): SSH refuses the key of user {where.user}{hint}") from None
+        raise WireError(f"{where}: SSH refuses the key of user {route.user}{hint}") from None
     except (asyncssh.Error, OSError) as error:
-        raise WireError(
-            f"{where.host} ({where.address}): {error.strerror if isinstance(error, OSError) else error}"
-        ) from error
+        file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
+        raise WireError(f"{where}: {file}{_reason(error)}") from error
 
 
-async def _dial(where: Address) -> socket.socket:
-    line = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-    try:
-        line.setblocking(False)
-        await asyncio.get_running_loop().sock_connect(line, (where.address, where.port))
-    except BaseException:
-        line.close()
-        raise
-    return line
+def _kinds_of_key(where: Address) -> str | tuple[()]:
+    """Return which host key to ask for: the library's choice if that was remembered, as version 0.1 did."""
+    kind = KnownKeys(where.known_keys).get(where.address).partition(" ")[0]
+    return _ED25519_FIRST if where.host_key or kind in ("", "ssh-ed25519") else ()
 
 
-async def _open(where: Address, known: KnownKeys, line: socket.socket) -> asyncssh.SSHClientConnection:
-    # Fixed modern algorithms: one round trip less of negotiation and little CPU; every OpenSSH since 7.4 has them.
-    common = {
-        "sock": line,
-        "username": where.user,
-        "known_hosts": ([], [], []),
-        "client_factory": lambda: _Client(known, where.address),
-        "login_timeout": LOGIN_TIMEOUT_S,
-        "keepalive_interval": KEEPALIVE_S,
-        "keepalive_count_max": max(int(where.keepalive_timeout_s / KEEPALIVE_S), 1),
-        "kex_algs": _KEY_EXCHANGE,
-        "encryption_algs": ["aes128-gcm@openssh.com", "chacha20-poly1305@openssh.com"],
-        "compression_algs": None,
-        "preferred_auth": ["publickey"],
+async def _open(where: Address, route: Route, line: socket.socket) -> asyncssh.SSHClientConnection:
+    login: dict[str, Any] = {
+        "host": where.destination,
+        "username": route.user,
+        "config": None if where.in_lab else (),
     }
-    own_key = {"client_keys": [str(where.key)], "agent_path": None, "config": None} if where.key else {}
+    if where.key:
+        login |= {"client_keys": [str(where.key)], "agent_path": None}
     return await asyncssh.connect(
-        where.address, **common, **(_only_listed(where, own_key) if where.listed else own_key)
+        **(_only_listed(where, login) if where.listed else login),
+        sock=line,
+        # Of ~/.ssh/config only the keys count here: the way is made, and the sessions are no person's.
+        tunnel=None,
+        request_pty=False,
+        agent_forwarding=False,
+        known_hosts=([], [], []),
+        server_host_key_algs=_kinds_of_key(where),
+        client_factory=lambda: _Client(where),
+        login_timeout=LOGIN_TIMEOUT_S,
+        keepalive_interval=KEEPALIVE_S,
+        keepalive_count_max=max(int(where.keepalive_timeout_s / KEEPALIVE_S), 1),
+        # Fixed modern algorithms: one round trip less, and little CPU; every OpenSSH since 7.4 has them.
+        kex_algs=_KEY_EXCHANGE,
+        encryption_algs=["aes128-gcm@openssh.com", "chacha20-poly1305@openssh.com"],
+        compression_algs=None,
+        preferred_auth=["publickey"],
     )
 
 
 def _only_listed(where: Address, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return options by which neither a file nor the agent offers a key that is not listed."""
     listed = [b64decode(line.split()[1]) for line in where.listed]
-    usual = asyncssh.SSHClientConnectionOptions(host=where.address, username=where.user, **{"config": (), **options})
+    usual = asyncssh.SSHClientConnectionOptions(**options)
     own = [pair for pair in usual.client_keys or () if pair.public_data in listed]
     # To the library an empty list means the usual files, and None means no agent either. So it gets a useless key.
     return {

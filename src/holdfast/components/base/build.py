@@ -2,9 +2,21 @@
 
 from holdfast.model import damaged_data
 from holdfast.model.component import Context
-from holdfast.model.parts import LAB_KEY, OWN_NAMES, Effect, File, Package, Part, Step, Unit, systemd_drop_in, value
+from holdfast.model.parts import (
+    LAB_KEY,
+    OWN_NAMES,
+    Effect,
+    File,
+    Package,
+    Part,
+    Step,
+    Unit,
+    running_unit,
+    systemd_drop_in,
+    value,
+)
 from holdfast.model.programs import host_library
-from holdfast.model.spec import Ssh
+from holdfast.model.spec import Host, Ssh
 from holdfast.model.templates import program, render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"
@@ -13,6 +25,8 @@ OPERATORS, KEYS = "/usr/local/lib/holdfast/base-operators", "/etc/holdfast/opera
 CHRONYD = "/usr/local/lib/holdfast/base-chronyd"
 # What packages' own scripts ask before they start, stop or restart anything.
 POLICY = "/usr/sbin/policy-rc.d"
+HOSTS, HOSTS_COPY = "/etc/hosts", "/etc/holdfast/hosts"
+SSHD_CONFIG = "/etc/ssh/sshd_config.d/60-holdfast.conf"
 PACKAGES = ("ca-certificates", "chrony", "curl", "distro-info-data", "openssl", "socat")
 JOURNAL_UNIT, SYSCTL_UNIT, CLOCK_UNIT = "systemd-journald.service", "systemd-sysctl.service", "chrony.service"
 
@@ -23,10 +37,12 @@ def build(context: Context) -> tuple[Part, ...]:
         *_updates(),
         *host_library(),
         *(Package(name) for name in PACKAGES),
-        File("/etc/hosts", render(__package__, "hosts.j2", hosts=context.spec.hosts, own=value(OWN_NAMES))),
-        *_clock(),
+        *_names(context.spec.hosts),
+        *_clock(context.spec.time_servers),
         *_journal(),
         *_kernel(),
+        # No reload: an sshd that systemd's socket has started may not survive one. A restart ends no session.
+        File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operators(context.spec.ssh),
         File(PROBE, render(__package__, "probe.sh.j2"), mode=0o755),
         File(RESERVE, program(__package__, "reserve"), mode=0o755),
@@ -59,9 +75,18 @@ def _operators(ssh: Ssh) -> tuple[Part, ...]:
     )
 
 
-def _clock() -> tuple[Part, ...]:
+def _names(hosts: tuple[Host, ...]) -> tuple[Part, ...]:
+    """Return the hosts file, and what puts it back at each boot."""
+    text = render(__package__, "hosts.j2", hosts=hosts, own=value(OWN_NAMES))
+    unit = render(__package__, "hosts.service.j2", hosts=HOSTS, copy=HOSTS_COPY)
+    return (File(HOSTS_COPY, text), File(HOSTS, text), *running_unit("holdfast-hosts.service", unit))
+
+
+def _clock(servers: tuple[str, ...]) -> tuple[Part, ...]:
     drop_in = render(__package__, "chrony.conf.j2", chronyd=CHRONYD)
+    sources = render(__package__, "chrony.sources.j2", servers=servers)
     return (
+        File("/etc/chrony/sources.d/holdfast.sources", sources, unit=CLOCK_UNIT, effect=Effect.RESTART),
         File(CHRONYD, render(__package__, "chronyd.sh.j2"), mode=0o755, unit=CLOCK_UNIT, effect=Effect.RESTART),
         systemd_drop_in(CLOCK_UNIT, drop_in),
         Unit(CLOCK_UNIT),

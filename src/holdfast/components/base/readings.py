@@ -71,6 +71,6 @@ def _clock(facts: dict[str, str]) -> str:
     # The fields of `chronyc -c tracking`: the fifth is the offset in seconds, the last the leap status.
     fields = facts.get("tracking", "").split(",")
     if len(fields) < 14 or fields[-1] == "Not synchronised":
-        return "the clock is not synchronised with any time source"
+        return "the clock is not synchronised with any time source (name one that it reaches in time_servers)"
     offset_s = abs(float(fields[4]))
     return f"the clock is {offset_s:.1f} s off" if offset_s > CLOCK_OFFSET_MAX_S else ""
