@@ -110,6 +110,10 @@ def home(component: str) -> Design:
         if beside := registry()[component].beside:
             data["layers"][beside] = {}
             data["layers"]["app"]["files"] = [beside]
+    elif component == "wireguard":
+        data |= {"wireguard": True, "hosts": {"a": "203.0.113.2", "b": "203.0.113.77", "c": "198.51.100.9"}}
+        data.pop("network", None)
+        data["layers"]["edge"] = {}
     elif kind == "files":
         data["layers"][kind] = {"engine": component}
         data["layers"]["app"]["files"] = [kind]

@@ -220,7 +220,8 @@ def _suited(servers: Servers, wanted: Answers) -> Servers:
         raise UsageError("your own servers need a floating address: name them, and a free address with --vip")
     if not servers.vip and not servers.network.is_private:
         raise UsageError(
-            "give the servers' addresses in a private network: not all traffic between them is encrypted"
+            "give the servers' addresses in a private network: not all traffic between them is encrypted. "
+            "Without one, see docs/how-to/wireguard.md"
         )
     return servers
 

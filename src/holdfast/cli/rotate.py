@@ -76,6 +76,8 @@ def _forecast(cluster: Cluster, new_key: bool) -> Iterator[str]:
     yield f"replaced: {len(design.certificates())} certificates and their CAs" + ", the recovery key" * new_key
     if passwords := [each.name for each in design.secrets() if each.rotates]:
         yield f"  passwords: {', '.join(passwords)}"
+    if design.key_pairs():
+        yield "  the WireGuard key of each host"
     for phase, components in rotation.restarts(design).items():
         yield rotation.AIMS[phase]
         if components:

@@ -154,7 +154,7 @@ def _peer_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
                     if _apart(spec, member, other) and not peer.between_sites:
                         continue
                     reason = f"{member.component} peers: {peer.reason}"
-                    more = (peer.twice, peer.sender, peer.transient)
+                    more = (peer.twice, peer.sender, peer.transient, peer.outside)
                     yield Flow(other.host, member.host, peer.protocol, peer.port, reason, *more)
 
 

@@ -23,6 +23,7 @@ from holdfast.model.parts import (
     PICTURE,
     Certificate,
     File,
+    KeyPair,
     Package,
     Part,
     Secret,
@@ -142,6 +143,10 @@ class Design:
         found = {part for parts in self.parts.values() for part in parts if isinstance(part, Secret)}
         return tuple(sorted(found, key=lambda part: part.name))
 
+    def key_pairs(self) -> tuple[KeyPair, ...]:
+        """Return the keys that hosts make for themselves."""
+        return tuple(part for parts in self.parts.values() for part in parts if isinstance(part, KeyPair))
+
     def certificates(self) -> tuple[Certificate, ...]:
         """Return every certificate of the cluster's own CAs, each once."""
         found = {part for parts in self.parts.values() for part in parts if isinstance(part, Certificate)}
@@ -244,6 +249,8 @@ def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
     for part in (part for own in parts.values() for part in own):
         if isinstance(part, Secret):
             known |= {part.name, old(part.name), new(part.name)}
+        elif isinstance(part, KeyPair):
+            known.add(part.name)
         elif isinstance(part, Certificate):
             known |= {f"{part.name}.crt", f"{part.name}.key", f"{part.authority}.crt"}
     for member, own in parts.items():

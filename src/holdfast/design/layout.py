@@ -26,6 +26,7 @@ class Layout:
     copies: Places
     archives: Places
     unsettled: frozenset[Member] = frozenset()
+    wireguard: bool = False
 
     @property
     def names(self) -> set[str]:
@@ -59,7 +60,8 @@ def saved_layout(data: Mapping[str, Any]) -> Layout:
 
     hosts = tuple(Host(**each) for each in data["hosts"])
     unsettled = frozenset(Member(**each) for each in data["unsettled"])
-    return Layout(hosts, places("layers"), places("members"), places("copies"), places("archives"), unsettled)
+    placed = (places("layers"), places("members"), places("copies"), places("archives"))
+    return Layout(hosts, *placed, unsettled, data.get("wireguard", False))
 
 
 def layout_of(design: Design) -> Layout:
@@ -73,7 +75,7 @@ def layout_of(design: Design) -> Layout:
         if places := engine.membership.archives(design.spec, design.contexts[own[0]].layer):
             archives[name] = places
     layers = {name: layer.hosts for name, layer in design.spec.layers.items()}
-    return Layout(design.spec.hosts, layers, members, copies, archives)
+    return Layout(design.spec.hosts, layers, members, copies, archives, wireguard=design.spec.wireguard)
 
 
 def data_of(design: Design, member: Member) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from holdfast.model.parts import (
     Certificate,
     Directory,
     File,
+    KeyPair,
     Link,
     Once,
     Package,
@@ -50,6 +51,8 @@ def sentence(part: Part) -> str:
             return f"link {part.path} -> {part.target}{_after(part)}"
         case Certificate():
             return f"certificate {part.name} for {', '.join((*part.dns, *part.addresses))}"
+        case KeyPair():
+            return f"key pair {part.name}, made on the host"
         case Unit():
             return f"unit {part.name} {'enabled and running' if part.running else 'off'}"
         case Once():

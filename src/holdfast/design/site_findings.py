@@ -21,9 +21,8 @@ def site_findings(design: Design) -> Iterator[Finding]:
         yield Finding(what, "sites", "set announce in the edge layer")
     yield from _losses(spec, first, second)
     ports = ", ".join(f"{port}/{protocol}" for port, protocol in _ports_between(design))
-    yield Finding(
-        f"they connect to each other at {ports}", "sites", "allow these in both directions, without NAT", "info"
-    )
+    remedy = "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
+    yield Finding(f"they connect to each other at {ports}", "sites", remedy, "info")
 
 
 def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
@@ -66,4 +65,4 @@ def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
 def _ports_between(design: Design) -> list[tuple[int, str]]:
     sites = {host.name: host.site for host in design.spec.hosts}
     crossing = (each for each in design.flows if each.source and sites[each.source] != sites[each.target])
-    return sorted({(each.port, each.protocol) for each in crossing})
+    return sorted({(each.port, each.protocol) for each in crossing if each.outside or not design.spec.wireguard})

@@ -12,6 +12,8 @@ from holdfast.model.task import Task
 from holdfast.model.terms import Terms
 
 Protocol = Literal["tcp", "udp", "vrrp"]
+# The interface that has a host's address in a cluster with WireGuard.
+TUNNEL = "wg-holdfast"
 T = TypeVar("T", bound=Terms)
 T_co = TypeVar("T_co", bound=Terms, covariant=True)
 
@@ -68,6 +70,7 @@ class Peer:
     ``sender``: only what this system user sends to the port, which has other clients as well.
     ``transient``: the port is open only at times, and takes whoever connects for a peer: nobody may try it.
     ``between_sites``: the members at the other site make it too. It must be encrypted.
+    ``outside``: it is made between the hosts' public addresses. It must be encrypted.
     """
 
     port: int
@@ -77,6 +80,7 @@ class Peer:
     sender: str = ""
     transient: bool = False
     between_sites: bool = False
+    outside: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +141,7 @@ class Flow:
     twice: bool = False
     sender: str = ""
     transient: bool = False
+    outside: bool = False
 
 
 @dataclass(frozen=True, slots=True)

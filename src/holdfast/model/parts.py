@@ -6,6 +6,8 @@ from enum import IntEnum
 
 # What the names of secrets begin with that operators have set.
 GIVEN = "given"
+# What the names of public keys begin with.
+PUBLIC = "public"
 # The picture of the design, which is drawn where the command line runs: a value that everybody may see.
 PICTURE = "picture"
 # What a machine was called before, and other names in its file of hosts: only itself knows them.
@@ -224,7 +226,20 @@ class Certificate:
         return f"{self.name}/issuer"
 
 
-Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate
+@dataclass(frozen=True, slots=True)
+class KeyPair:
+    """Keys that a host makes for itself. The private ones never leave it; the value ``name`` has the public ones.
+
+    ``make`` makes those that are missing; it may need packages and early files. ``show`` prints the public ones as
+    words. Until then the value is empty. ``name`` begins with `PUBLIC`.
+    """
+
+    name: str
+    make: tuple[str, ...]
+    show: tuple[str, ...]
+
+
+Part = Package | User | Directory | File | Archive | Link | Unit | Step | Once | Secret | Certificate | KeyPair
 
 
 def systemd_unit(name: str, text: str) -> File:

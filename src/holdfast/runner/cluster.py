@@ -38,6 +38,7 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look, observe, survey
 from holdfast.runner.gate import roles_of
+from holdfast.runner.key_pairs import public_keys
 from holdfast.runner.lock import locked
 from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
 from holdfast.runner.plan import HostState, Plan, make_plan, what_changed, with_roles
@@ -276,6 +277,7 @@ class Cluster:
         await self._keep_state(ctx, command)
         keep = partial(self._keep_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep)
+        self.vault.remember(await public_keys(self.design, ctx.fleet))
         if not self.vault.is_apart:
             await self._part(ctx, command)
 
@@ -349,6 +351,7 @@ class Cluster:
         return plan
 
     async def _compare(self, fleet: Fleet) -> Plan:
+        self.vault.remember(await public_keys(self.design, fleet))
         values = self._values()
         host_states, unreachable = await look(self.design, fleet, values)
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()

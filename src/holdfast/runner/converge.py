@@ -19,6 +19,7 @@ from holdfast.runner.drain import drained
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, look
 from holdfast.runner.gate import lasting, leads, let_finish, observe_only, standbys, wait_for, wait_for_standbys
+from holdfast.runner.key_pairs import with_keys
 from holdfast.runner.manifest import to_act
 from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
 from holdfast.runner.releases import pieces_of
@@ -36,6 +37,7 @@ ROUNDS = 5
 async def apply(ctx: RunContext, plan: Plan) -> None:
     """Make the changes of a plan. Raises RunError at the first that fails; running it again goes on from there."""
     await prepare(ctx, plan)
+    ctx = await with_keys(ctx)
     await take_over(ctx, plan)
     await _deliver(ctx, plan)
     stages = stages_from_first_change(ctx.design, plan)

@@ -5,13 +5,13 @@ from dataclasses import fields
 from hashlib import sha256
 
 from holdfast.host.certificates import RENEW_BEFORE
-from holdfast.model.parts import Certificate, Effect, File, Part, Secret, key_of, put_values, value, values_in
+from holdfast.model.parts import Certificate, Effect, File, KeyPair, Part, Secret, key_of, put_values, value, values_in
 from holdfast.runner.agent import Data
 
 
 def is_on_servers(part: Part) -> bool:
-    """Return whether a part exists on servers at all."""
-    return not isinstance(part, Secret)
+    """Return whether a part is looked at and acted on at servers; the others only give values."""
+    return not isinstance(part, Secret | KeyPair)
 
 
 def to_look(part: Part, values: Mapping[str, str]) -> Data:

@@ -28,6 +28,7 @@ from holdfast.runner import converge, membership, removal
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Fleet, list_backups, look, observe
+from holdfast.runner.key_pairs import with_keys
 from holdfast.runner.lock import LockedError, locked
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
@@ -72,6 +73,11 @@ class Transition:
     def to(cls, design: Design, folder: Path, without: frozenset[str], reach: Reach) -> "Transition":
         """Return the transition to a design. Raises RunError."""
         now = read_layout(folder)
+        if now and now.wireguard != design.spec.wireguard:
+            raise RunError(
+                f"wireguard cannot be switched {'off' if now.wireguard else 'on'} in a running cluster: all hosts "
+                "would change their addresses at once. Nothing was changed; see docs/how-to/wireguard.md"
+            )
         if now and any(host.site for host in (*now.hosts, *design.spec.hosts)):
             if keeps_sites(now, design):
                 return cls(folder, (), without, reach)
@@ -197,6 +203,7 @@ class Transition:
         await keep(ctx)
         if phase.joining:
             await converge.prepare(ctx, await _plan(ctx))
+            ctx = await with_keys(ctx)
             await membership.join(ctx, phase)
         await converge.apply(ctx, await _plan(ctx))
         write_layout(self.folder, end)

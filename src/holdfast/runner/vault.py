@@ -3,6 +3,7 @@
 import json
 import secrets
 import string
+from collections.abc import Mapping
 from datetime import datetime
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from holdfast.design.errors import SourceError
 from holdfast.design.load import small_text
 from holdfast.host import files
 from holdfast.model.errors import KnownError
-from holdfast.model.parts import GIVEN, LAB_KEY, OWN_NAMES, Certificate, Secret, value
+from holdfast.model.parts import GIVEN, LAB_KEY, OWN_NAMES, PUBLIC, Certificate, Secret, value
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import PHASE, Phase, new, old
 from holdfast.runner.authority import (
@@ -102,7 +103,8 @@ class Vault:
         # A secret that joins the design during a rotation has one value only.
         late = design.secrets() if self.phase.overlaps else ()
         alike = {form(each.name): self._values[each.name] for each in late for form in (old, new)}
-        return alike | self._values | here
+        unmade = {each.name: "" for each in design.key_pairs()}
+        return unmade | alike | self._values | here
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return what servers get to keep their certificates by, and whom they trust."""
@@ -168,7 +170,8 @@ class Vault:
     def unused(self, design: Design) -> tuple[str, ...]:
         """Return the names of the secrets that are left from layers which a design no longer has."""
         names = self._values.keys() - {each.name for each in design.secrets()}
-        return tuple(sorted(name for name in names if not name.startswith(("pki/", "vault/", "rotation/", GIVEN))))
+        others = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN)
+        return tuple(sorted(name for name in names if not name.startswith(others)))
 
     @property
     def is_apart(self) -> bool:
@@ -184,6 +187,10 @@ class Vault:
         self._values.pop(name, None)
         if text:
             self._values[name] = text
+
+    def remember(self, public_keys: Mapping[str, str]) -> None:
+        """Keep the public keys of hosts: the others still need them while one is away."""
+        self._values |= public_keys
 
     def given_to(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
@@ -202,6 +209,7 @@ class Vault:
             text: name
             for name, text in self._values.items()
             if not name.endswith(".crt") and name not in (ID, CLUSTER, PHASE) and len(text) >= SECRET_LENGTH
+            if not name.startswith(f"{PUBLIC}/")
         }
 
     @property

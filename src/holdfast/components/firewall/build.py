@@ -3,7 +3,7 @@
 import re
 from zlib import crc32
 
-from holdfast.model.component import Context, Flow
+from holdfast.model.component import TUNNEL, Context, Flow
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
@@ -66,6 +66,8 @@ def rules(context: Context) -> str:
         "firewall.nft.j2",
         ssh_port=context.spec.ssh.port,
         members=[host.address for host in context.spec.hosts],
+        tunnel=TUNNEL,
+        tunnelled=[str(each.network) for each in context.spec.sites or (context.spec,) if context.spec.wireguard],
         flows=[rule(context.spec, flow) for flow in incoming],
     )
 
@@ -111,7 +113,8 @@ def _is_ssh(spec: Spec, flow: Flow) -> bool:
 
 def rule(spec: Spec, flow: Flow) -> str:
     """Return the rule that lets one flow in, with its reason."""
-    source = f"ip saddr {spec.host(flow.source).address} " if flow.source else ""
+    host = spec.host(flow.source) if flow.source else None
+    source = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
     traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
     return f'{source}{traffic} accept comment "{comment(flow.reason)}"'
 

@@ -1,0 +1,81 @@
+"""A full mesh: one interface on every host, with every other host of both sites as its peer."""
+
+import json
+
+from holdfast.model.component import TUNNEL, Context, Declaration, Peer
+from holdfast.model.contract import on_all_hosts
+from holdfast.model.parts import PUBLIC, Effect, File, KeyPair, Package, Part, Step, Unit, running_unit, value
+from holdfast.model.programs import LIBRARY
+from holdfast.model.rotation import Phase
+from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.templates import program, render
+
+PORT = 51820
+UNIT, FOLLOWER = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
+PROGRAM, SETTINGS = f"{LIBRARY}/wireguard-tunnel", "/etc/holdfast/wireguard.json"
+KEYS = "/var/lib/holdfast/wireguard"
+# The smallest MTU that providers have, less the headers of IPv4, UDP and WireGuard.
+MTU_BYTES = 1400 - 20 - 8 - 32
+
+
+def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Every host, if the file asks for it."""
+    return on_all_hosts(spec, layer) if spec.wireguard else ()
+
+
+def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Its packets are all that travels between the public addresses."""
+    return Declaration(peers=(Peer(PORT, "the tunnel", "udp", between_sites=True, outside=True),))
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host."""
+    phase = context.spec.rotation
+    make = "make-next" if phase is Phase.ACCEPT else "make"
+    unit = render(__package__, "tunnel.service.j2", program=PROGRAM, interface=TUNNEL, keys=KEYS)
+    return (
+        *map(Package, ("iproute2", "iputils-ping", "wireguard-go", "wireguard-tools")),
+        File(PROGRAM, program(__package__, "tunnel"), mode=0o755, early=True),
+        KeyPair(_public_keys(context.host), make=(PROGRAM, make), show=(PROGRAM, "show")),
+        # Never a restart: that would cut the host off.
+        File(SETTINGS, json.dumps(settings(context), indent=2) + "\n", unit=UNIT, effect=Effect.RELOAD),
+        File(f"/etc/systemd/system/{UNIT}", unit, unit=UNIT, effect=Effect.RELOAD),
+        Unit(UNIT),
+        # The unit stays "active" when somebody removes the interface or adds a peer.
+        Step("load the peers", ("systemctl", "reload-or-restart", UNIT), unless=(PROGRAM, "check")),
+        # Once: later a dead host must not hold up an apply.
+        Step("reach the other hosts", (PROGRAM, "greet"), unless=("test", "-e", f"{KEYS}/greeted"), timeout_s=120),
+        *(_switching() if phase is Phase.SWITCH else ()),
+    )
+
+
+def _switching() -> tuple[Part, ...]:
+    """Return the second phase of a rotation. A step that interrupts waits until the follower runs on all hosts."""
+    follower = running_unit(FOLLOWER, render(__package__, "follow.service.j2", program=PROGRAM, tunnel=UNIT))
+    # Its effect makes hosts take turns: of two that begin a handshake at once, both may have to wait 5 s.
+    switch = Step("use the new key", (PROGRAM, "switch"), ("test", "!", "-e", f"{KEYS}/next"), Effect.RESTART, 120)
+    return (*follower, switch)
+
+
+def settings(context: Context) -> dict[str, object]:
+    """Return all that the program must know."""
+    spec, other = context.spec, context.spec.other
+    hosts = (*spec.hosts, *(other.hosts if other else ()))
+    return {
+        "interface": TUNNEL,
+        "port": PORT,
+        "mtu_bytes": MTU_BYTES,
+        "prefix": spec.network.prefixlen,
+        "routes": [str(other.network)] if other else [],
+        # With its keys, so that new ones are loaded.
+        "host": _described(context.host),
+        "peers": [_described(host) for host in hosts if host != context.host],
+    }
+
+
+def _described(host: Host) -> dict[str, str]:
+    return {"name": host.name, "address": host.address, "public": host.public, "keys": value(_public_keys(host))}
+
+
+def _public_keys(host: Host) -> str:
+    return f"{PUBLIC}/wireguard/{host.name}"

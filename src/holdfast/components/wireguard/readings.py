@@ -1,0 +1,21 @@
+"""What the answers of its probes mean."""
+
+import json
+
+from holdfast.model.probes import Output, Reading, State
+from holdfast.model.warnings import Code
+
+# A session is renewed every two minutes, and refused after three.
+SESSION_S = 180
+
+
+def read_tunnel(output: Output, port: int) -> Reading:
+    """Read the state of the tunnel. A silent peer is only a warning: it may be dead, which is no fault of this host."""
+    if output.exit_code:
+        return Reading(State.DOWN, reason=f"the tunnel {output.silence}")
+    found = json.loads(output.stdout)
+    if found["differs"]:
+        return Reading(State.DEGRADED, reason=found["differs"])
+    silent = [name for name, age_s in found["handshakes"].items() if age_s is None or age_s > SESSION_S]
+    text = f"no handshake with {', '.join(silent)}: it is down, or {port}/udp is blocked on the way"
+    return Reading(State.OK, warnings={Code.TUNNEL_PEER_SILENT: text} if silent else {})

@@ -1,0 +1,1 @@
+"""The program that keeps the tunnel on a server."""

@@ -1,0 +1,231 @@
+#!/usr/bin/python3
+"""The tunnel of this host: wireguard-tunnel make|make-next|show|start|load|check|status|greet|switch|follow
+
+An interface has one private key, and an address belongs to one public key. So during a rotation a peer is listed with
+both of its keys, and its address goes to the new one as soon as that has made a handshake.
+"""
+
+import json
+import sys
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from holdfast.host import commands, files, locks, records, waiting
+from holdfast.host.errors import Failed
+
+SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
+FOLDER = Path("/var/lib/holdfast/wireguard")
+KEY, NEXT, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
+COMMAND_S, REACH_S, FOLLOW_EVERY_S = 20.0, 30.0, 0.02
+# Below the 30 s for which NAT and firewalls remember UDP. It also keeps the handshakes going that `status` goes by.
+KEEPALIVE_S = 25
+PING_HEADERS_BYTES = 28
+
+# By public key: when it made its last handshake, in seconds since 1970. Without those that have made none.
+Handshakes = Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """One end of the tunnel. ``keys``: its public keys as words, the newer one last; none before it has made one."""
+
+    name: str
+    address: str
+    public: str
+    keys: str
+
+    def key_in_use(self, handshakes: Handshakes) -> str:
+        """Return the key that its address belongs to."""
+        keys = self.keys.split()
+        return keys[-1] if keys[-1] in handshakes else keys[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The tunnel as the design wants it. ``prefix``: that of the own network. ``routes``: the other site's."""
+
+    interface: str
+    port: int
+    mtu_bytes: int
+    prefix: int
+    routes: tuple[str, ...]
+    host: Host
+    peers: tuple[Host, ...]
+
+
+def allowed(settings: Settings, handshakes: Handshakes) -> dict[str, str]:
+    """Return the address that each key of a peer may use; "" for a key that is only known."""
+    return {
+        key: f"{peer.address}/32" if key == peer.key_in_use(handshakes) else ""
+        for peer in settings.peers
+        for key in peer.keys.split()
+    }
+
+
+def configuration(settings: Settings, private_key: str, handshakes: Handshakes, call_all: bool = False) -> str:
+    """Return the interface as wg(8) reads it. Only keys in use are called, unless ``call_all``."""
+    addresses = allowed(settings, handshakes)
+    lines = ["[Interface]", f"PrivateKey = {private_key}", f"ListenPort = {settings.port}"]
+    for peer in settings.peers:
+        for key in peer.keys.split():
+            lines += ["[Peer]", f"PublicKey = {key}", f"Endpoint = {peer.public}:{settings.port}"]
+            lines += [f"AllowedIPs = {addresses[key]}"] if addresses[key] else []
+            lines += [f"PersistentKeepalive = {KEEPALIVE_S if addresses[key] or call_all else 'off'}"]
+    return "\n".join(lines) + "\n"
+
+
+def _run(*argv: str, feed: str | None = None) -> str:
+    return commands.run(argv, COMMAND_S, feed=feed).checked().strip()
+
+
+def _table(settings: Settings, field: str) -> dict[str, str]:
+    rows = (line.split("\t") for line in _run("wg", "show", settings.interface, field).splitlines())
+    return {key: text.removeprefix("(none)") for key, text in rows}
+
+
+def _handshakes(settings: Settings) -> Handshakes:
+    return {key: int(text) for key, text in _table(settings, "latest-handshakes").items() if text != "0"}
+
+
+def _settings() -> Settings:
+    return records.read(Settings, SETTINGS)
+
+
+def _public_key(private: Path) -> str:
+    return _run("wg", "pubkey", feed=private.read_text())
+
+
+def make(*paths: Path) -> None:
+    """Make those private keys that are missing."""
+    files.make_folder(FOLDER, 0o700)
+    for path in paths:
+        if not path.exists():
+            files.replace(path, _run("wg", "genkey"), 0o600)
+
+
+def show() -> None:
+    """Print the public keys, that in use first."""
+    print(*(_public_key(path) for path in (KEY, NEXT) if path.exists()))
+
+
+def configure(call_all: bool = False) -> None:
+    """Give the interface its key and its peers. Sessions go on."""
+    with locks.locked(LOCK, COMMAND_S):
+        settings = _settings()
+        text = configuration(settings, KEY.read_text(), _handshakes(settings), call_all)
+        _run("wg", "syncconf", settings.interface, "/dev/stdin", feed=text)
+
+
+def _set(settings: Settings, *words: str) -> None:
+    """Change one thing, where packets are lost until it is done: `configure` takes longer."""
+    with locks.locked(LOCK, COMMAND_S):
+        _run("wg", "set", settings.interface, *words)
+
+
+def load() -> None:
+    """Bring the interface to its settings, and make it if need be: in the kernel, or else by wireguard-go."""
+    settings = _settings()
+    name = settings.interface
+    ways = (("ip", "link", "show", name), ("ip", "link", "add", name, "type", "wireguard"))
+    if not any(commands.run(argv, COMMAND_S).ok for argv in ways):
+        _run("wireguard-go", name)
+    _run("ip", "address", "replace", f"{settings.host.address}/{settings.prefix}", "dev", name)
+    _run("ip", "link", "set", name, "mtu", str(settings.mtu_bytes), "up")
+    for network in settings.routes:
+        _run("ip", "route", "replace", network, "dev", name)
+    configure()
+
+
+def start() -> None:
+    """Load, and ask which keys the peers use: a host that boots in the middle of a rotation has forgotten that."""
+    load()
+    configure(call_all=True)
+    configure()
+
+
+def difference(settings: Settings) -> str:
+    """Say how the interface differs from its settings; "" when it does not. Raises Failed when there is none."""
+    name, address = settings.interface, settings.host.address
+    if _run("wg", "show", name, "public-key") != _public_key(KEY):
+        return f"{name} does not have the host's key"
+    found, wanted = _table(settings, "allowed-ips"), allowed(settings, _handshakes(settings))
+    if strangers := sorted(found.keys() - wanted.keys()):
+        return f"{name} lets in a key that no host has: {strangers[0]}"
+    if found != wanted:
+        return f"the peers of {name} are not as written"
+    if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
+        return f"{name} is down, or lacks the address {address}"
+    return ""
+
+
+def check() -> None:
+    """Fail when the interface differs from its settings."""
+    if words := difference(_settings()):
+        raise Failed(words)
+
+
+def status() -> None:
+    """Print the difference, and how many seconds ago each peer made a handshake."""
+    settings = _settings()
+    handshakes, now_s = _handshakes(settings), int(time.time())
+    ages = {
+        peer.name: min((now_s - handshakes[key] for key in peer.keys.split() if key in handshakes), default=None)
+        for peer in settings.peers
+    }
+    print(json.dumps({"differs": difference(settings), "handshakes": ages}))
+
+
+def reach() -> None:
+    """Wait until every peer has answered a packet of full size. Raises Failed."""
+    settings = _settings()
+    ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
+    silent = [peer for peer in settings.peers if peer.keys]
+    for _ in waiting.polls(REACH_S, 0.1):
+        silent = [peer for peer in silent if not commands.run((*ping, peer.address), COMMAND_S).ok]
+        if not silent:
+            return
+    names = ", ".join(f"{peer.name} ({peer.public})" for peer in silent)
+    raise Failed(
+        f"no answer from {names} through the tunnel within {REACH_S:.0f} s: check the public addresses, and "
+        f"allow {settings.port}/udp between them in the providers' firewalls"
+    )
+
+
+def greet() -> None:
+    """Reach all peers, and remember that."""
+    reach()
+    files.replace(GREETED, "")
+
+
+def switch() -> None:
+    """Use the next key and destroy the old one; wait until all peers have followed."""
+    files.move(NEXT, KEY)
+    _set(_settings(), "private-key", str(KEY))
+    reach()
+
+
+def follow() -> None:
+    """Give the address of each peer to its new key as soon as that is heard, until all have theirs."""
+    settings = _settings()
+    awaited = {key: peer.address for peer in settings.peers for key in peer.keys.split()[1:]}
+    # A rotation may be interrupted for any time.
+    for _ in waiting.polls(waiting.FOREVER, FOLLOW_EVERY_S):
+        for key in awaited.keys() & _handshakes(settings).keys():
+            _set(settings, "peer", key, "allowed-ips", awaited.pop(key), "persistent-keepalive", str(KEEPALIVE_S))
+        if not awaited:
+            return
+
+
+VERBS: Mapping[str, Callable[[], None]] = {
+    "make": lambda: make(KEY),
+    "make-next": lambda: make(KEY, NEXT),
+    **{verb.__name__: verb for verb in (show, start, load, check, status, greet, switch, follow)},
+}
+
+if __name__ == "__main__":
+    try:
+        VERBS[sys.argv[1]]()
+    except (Failed, OSError) as error:
+        sys.exit(str(error))
