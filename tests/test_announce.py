@@ -7,6 +7,7 @@ import pytest
 
 from holdfast.components.announcer.build import settings
 from holdfast.components.announcer.service.announce import last_words, main
+from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
@@ -42,6 +43,8 @@ def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
         ("{provider: hetzner}", "a key for the provider"),
         ("{provider: hetzner, key: k, endpoint: 'https://192.0.2.1/v1'}", "without a path"),
         ("{command: move, dry_run: show, endpoint: 'https://192.0.2.1'}", "a provider for its endpoint"),
+        ("{provider: hetzner, key: k}", "no address to move"),
+        ("{dns: 192.0.2.53, key: k, is_here: look}", "a command for is_here"),
         ("{command: move}", "command and dry_run together"),
         ("{dns: 192.0.2.53}", "a key for dns"),
         ("{dns: 192.0.2.53, key: k}", "no name to update"),
@@ -51,3 +54,26 @@ def test_a_hook_that_prints_its_key_does_not_get_it_into_the_status() -> None:
 def test_a_hook_that_cannot_work_is_refused(announce: str, said: str) -> None:
     with pytest.raises(SpecError, match=said):
         spec_of(FILE.replace("vip: 10.91.0.100", f"announce: {announce}"))
+
+
+def test_a_hook_that_can_ask_moves_only_what_is_elsewhere(tmp_path: Path) -> None:
+    where, calls, file = (tmp_path / name for name in ("where", "calls", "settings"))
+    hook = Announce(command=f"echo z | tee {where} >> {calls}", is_here=f"grep -qx z {where}", dry_run="true")
+    designed = settings(design().contexts[Member("nginx", "z")], hook)
+    file.write_text(json.dumps(designed | {"state": str(tmp_path), "key": str(file), "in_charge": ""}))
+    assert main("announce", str(file)) == 1, "exit code 2 is no answer"
+    for found, moves in (("a", 1), ("z", 1), ("b", 2)):
+        where.write_text(found)
+        assert main("announce", str(file)) == 0
+        assert len(calls.read_text().split()) == moves
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("south", "by_term"), [("203.0.113.7", True), ("203.0.113.8", False)])
+def test_sites_take_turns_only_at_an_address_that_they_share(south: str, by_term: bool) -> None:
+    text = FILE.replace("vip: 10.91.0.100", "vip: 203.0.113.7, announce: {provider: hetzner, key: k}")
+    context = make_design(spec_of(text.replace("standby: true", f"standby: true, vip: {south}"))).contexts[
+        Member("announcer", "z")
+    ]
+    assert context.spec.entry.announce
+    assert bool(settings(context, context.spec.entry.announce)["in_charge"]) is by_term

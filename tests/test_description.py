@@ -283,7 +283,7 @@ def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
 def test_what_others_must_do_in_a_failover_is_named() -> None:
     assert "somebody must change DNS by hand" in document("sites")
     text = document("provider", "hosting: rented")
-    assert "provider needs to move the address comes on top" in text
+    assert "provider moves the address within 15 s" in text
     assert "Which load balancer?" not in text
 
 

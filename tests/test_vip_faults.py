@@ -7,7 +7,7 @@ import heapq
 import random
 from collections.abc import Callable
 from functools import partial
-from itertools import count
+from itertools import count, groupby
 
 import pytest
 
@@ -20,8 +20,8 @@ from holdfast.components.keepalived.build import (
     announced_every_s,
     priority,
 )
-from holdfast.components.keepalived.service.gateway import Gateway
-from holdfast.components.keepalived.service.peers import HOLDING_S, LOOK_S, Peers, Situation, written
+from holdfast.components.keepalived.service.gateway import UPLINK_S, Gateway, Routed, Uplink
+from holdfast.components.keepalived.service.peers import HOLDING_S, LOOK_S, Peers, Situation
 
 GATEWAY, VIP = "g", "vip"
 STEP_S, LAN_S = 0.005, 0.001
@@ -41,6 +41,8 @@ class Host:
         self.advert_s = self.garp_s = self.look_s = self.asked_s = 0.0
         others = [each for each in world.names if each != name]
         self.gateway = Gateway(name, VIP, MEMORY_S)
+        if world.provider_s:
+            self.gateway = Routed(name, VIP, world.provider_s + 3, Uplink(0.0), lambda: self.taken_s is not None)
         self.peers = Peers(name, others, self.held_s, MEMORY_S, self.gateway)
         self.peers.since_s = 0.0
 
@@ -98,20 +100,25 @@ class Host:
     def ask(self) -> None:
         for other in self.peers.others:
             self.world.send(self.name, other, "ask", partial(self.world.hosts[other].answer, self))
-        for source in (self.name, *([VIP] if self.taken_s is not None else [])):
-            self.gateway.asked[source] += 1
-            self.world.send(self.name, GATEWAY, "ping", partial(self.world.answer, source))
+        silent = self.peers.situation is Situation.SILENT
+        for name, (_, target) in self.gateway.questions(GATEWAY, self.taken_s is not None, silent).items():
+            self.gateway.asked[name] += 1
+            arrive = partial(self.world.answer, name) if target == GATEWAY else partial(self.world.visit, self)
+            self.world.send(self.name, GATEWAY, "ping", arrive)
 
     def answer(self, asker: "Host") -> None:
-        text = written(self.peers.holders(self.world.now_s))
+        text = self.peers.answer(self.world.now_s)
         self.world.send(self.name, asker.name, "ask", lambda: asker.peers.take(self.name, text, self.world.now_s))
 
 
 class World:
-    """All hosts, and what is under way between them."""
+    """All hosts, and what is under way between them.
 
-    def __init__(self, names: str = "abc") -> None:
-        self.names, self.now_s, self.believed = names, 0.0, ""
+    ``provider_s``: how long a provider takes to move the address; the gateway is then on a network of its own.
+    """
+
+    def __init__(self, names: str = "abc", provider_s: float = 0.0) -> None:
+        self.names, self.now_s, self.believed, self.provider_s = names, 0.0, "", provider_s
         self.line: Line = lambda _source, _target, _what: LAN_S
         self.under_way: list[tuple[float, int, str, Callable[[], None]]] = []
         self.number = count()
@@ -121,6 +128,7 @@ class World:
 
     def send(self, source: str, target: str, what: str, arrive: Callable[[], None]) -> None:
         if (takes_s := self.line(source, target, what)) is not None:
+            takes_s += self.provider_s if what == "garp" else 0.0
             heapq.heappush(self.under_way, (self.now_s + takes_s, next(self.number), target, arrive))
 
     def answer(self, source: str) -> None:
@@ -128,6 +136,11 @@ class World:
         if target := self.believed if source == VIP else source:
             gateway = self.hosts[target].gateway
             self.send(GATEWAY, target, "ping", lambda: gateway.take(source, self.now_s))
+
+    def visit(self, visitor: Host) -> None:
+        """A ping to the floating address is answered if it leads to a host that has it."""
+        if (host := self.hosts.get(self.believed)) and host.on and host.taken_s is not None:
+            self.send(GATEWAY, visitor.name, "ping", lambda: visitor.gateway.take(VIP, self.now_s))
 
     def run(self, for_s: float) -> list[str]:
         """Let time pass; who held the address at each moment."""
@@ -225,4 +238,39 @@ def test_whoever_is_left_serves_at_once(dead: str) -> None:
         world.hosts[name].on = False
     seen = world.run(20.0)
     assert longest_s(seen, lambda each: not each) <= 0.45
+    assert len(seen[-1]) == 1
+
+
+PROVIDER_S = 5.0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("names", "line", "holders"),
+    [
+        pytest.param("abc", cut("ab", "ba", "ac", "ca"), ["a", "ab", "b"], id="the holder's private card"),
+        pytest.param("abc", cut("ab", "ba", "cb", "bc"), ["a"], id="a standby's private card"),
+        pytest.param("ab", cut("ab", "ba"), ["a"], id="the private network of two"),
+        pytest.param("abc", cut("ag", "ga"), ["a", "b"], id="the holder's public card"),
+        pytest.param("abc", cut("ag", "ga", "bg", "gb"), ["a", "c"], id="two public cards"),
+        pytest.param("abc", cut("g*"), ["a"], id="the gateway answers nobody"),
+    ],
+)
+def test_a_providers_address_moves_once_at_most(names: str, line: Line, holders: list[str]) -> None:
+    world = World(names, PROVIDER_S)
+    world.line = line
+    seen = world.run(MEMORY_S + 10)
+    world.line = cut()
+    seen += world.run(2 * UPLINK_S)
+    assert [each for each, _ in groupby(filter(None, seen))] == holders
+    assert longest_s(seen, lambda each: not each) <= 0.4
+
+
+@pytest.mark.parametrize(("dead", "none_s"), [("a", 0.45), ("ab", 0.45), ("bc", PROVIDER_S + 3)])
+def test_whoever_is_left_gets_a_providers_address(dead: str, none_s: float) -> None:
+    world = World(provider_s=PROVIDER_S)
+    for name in dead:
+        world.hosts[name].on = False
+    seen = world.run(20.0)
+    assert longest_s(seen, lambda each: not each) <= none_s
     assert len(seen[-1]) == 1

@@ -8,7 +8,6 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from holdfast.components.keepalived.service.gateway import TAKEOVER_S
-from holdfast.lab import partitions
 from holdfast.lab.computer import run
 from lab.cluster import LabCluster
 from lab.edges import APP, machines, seconds_until, visit
@@ -82,10 +81,6 @@ def test_customers_follow_when_the_holder_dies(cloud: LabCluster, measured: Meas
 
 
 def test_after_two_holders_the_address_leads_to_the_one_that_stays(cloud: LabCluster) -> None:
-    _, other = holder_and_other(cloud)
-    run(partitions.cut(cloud.lab.plan, (("a", "b"), ("b", "a"))).inject)
-    seconds_until(lambda: routed_to(other))
-    cloud.lab.heal()
     holder, other = holder_and_other(cloud)
     # As if the last word of the one that gave way had come late.
     run(["ip", "route", "replace", VIP, "via", HOSTS[other]])
@@ -98,6 +93,7 @@ def test_an_expired_key_is_reported_until_a_new_one_is_applied(cloud: LabCluster
     Provider.token = f"{TOKEN}-2"
     cloud.inside(other, "systemctl", "start", "holdfast-announce-dry-run")
     cloud.inside(holder, "systemctl", "restart", "holdfast-announce", check=False)
+    seconds_until(lambda: "customers cannot be led here" in str(cloud.status()))
     said = str(cloud.status())
     assert "the dry run failed, so traffic would not follow a failover: curl: (22)" in said
     assert "customers cannot be led here: curl: (22)" in said

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from ipaddress import IPv4Address
 
 from holdfast.design.cross_field_rules import addresses_of, misplaced, network_of
 from holdfast.design.document import Document, HostEntry
 from holdfast.design.errors import did_you_mean
 from holdfast.design.validation_messages import FieldError
 from holdfast.model.contract import Component
+from holdfast.model.floating_address import UNREACHABLE_HINT, is_reachable
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
 
@@ -67,8 +67,9 @@ def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -
         for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
             yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
         vip = document.sites[site.name].vip
-        if vip and IPv4Address(vip) not in site.network and not spec.entry.moved_by_provider:
-            yield FieldError(("sites", site.name, "vip"), f"vip {vip} lies outside the network {site.network}")
+        if vip and not is_reachable(spec.at(site.name)):
+            message = f"vip {vip} lies outside the network {site.network}"
+            yield FieldError(("sites", site.name, "vip"), message, UNREACHABLE_HINT)
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"

@@ -19,17 +19,18 @@ class Announce(Section):
     provider: Literal["hetzner", "digitalocean"] | None = Field(
         default=None, description="The cloud whose API moves the floating address."
     )
-    endpoint: Endpoint | None = Field(
-        default=None, description="Another address of that API, for a lab."
-    )
+    endpoint: Endpoint | None = Field(default=None, description="Another address of that API, for a lab.")
     takes: Duration = Field(default="15s", description="How long the provider needs to move the address, at most.")
     command: ShellCommand | None = Field(
         default=None, description="Or: shell command that directs traffic to the host on which it runs."
     )
+    is_here: ShellCommand | None = Field(
+        default=None, description="Shell command that exits with 0 if traffic comes to this host, and with 1 if not."
+    )
     dry_run: ShellCommand | None = Field(
         default=None, description="Shell command that changes nothing, and fails when the key no longer works."
     )
-    packages: tuple[PackageName, ...] = Field(default=(), description="Debian packages that both commands need.")
+    packages: tuple[PackageName, ...] = Field(default=(), description="Debian packages that the commands need.")
     dns: Address | None = Field(default=None, description="Or: the primary name server of all your domains.")
     key: str = Field(default="", description="File beside this one with the provider's token, or the TSIG key.")
 
@@ -43,13 +44,13 @@ class Announce(Section):
         if sum(map(bool, (self.provider, self.command, self.dns))) != 1:
             raise WordError("must have one of provider, command and dns")
         if self.provider and not self.key:
-            raise WordError(
-                "must have a key for the provider", "name a file with an API token that may write"
-            )
+            raise WordError("must have a key for the provider", "name a file with an API token that may write")
         if self.endpoint and not self.provider:
             raise WordError("must have a provider for its endpoint")
         if bool(self.command) != bool(self.dry_run):
             raise WordError("must have command and dry_run together", "the dry run finds a key that has expired")
+        if self.is_here and not self.command:
+            raise WordError("must have a command for is_here")
         if self.dns and not self.key:
             raise WordError("must have a key for dns", "tsig-keygen writes such a file")
         return self

@@ -49,16 +49,16 @@ class Options(Section):
 class EntryOptions(Options):
     """Options that every engine of the edge layer has: the floating address and the interface that carries it.
 
-    ``interface`` may stay empty: the interface that holds the host's own address is used.
+    ``interface`` may stay empty: the interface that leads to the address's network, or to the internet, is used.
     """
 
     vip: Address | None = Field(default=None, description="Floating address of the cluster; one edge host holds it.")
-    interface: Interface = Field(default="", description="Interface that carries it; by default the host's own.")
+    interface: Interface = Field(default="", description="Interface that carries it; by default found by the routes.")
     announce: Announce | None = Field(
         default=None,
         description="Redirects traffic where the network cannot: `{provider, key}` moves the address at `hetzner` or "
-        "`digitalocean`, `{command, dry_run, packages, key}` at any other provider; `takes` is the time that they "
-        "need (15s). `{dns, key}` points your domains to the site in charge.",
+        "`digitalocean`, `{command, is_here, dry_run, packages, key}` at any other provider; `takes` is the time "
+        "that they need (15s). `{dns, key}` points your domains to the site in charge.",
     )
     acme: str = Field(
         default="",
@@ -76,7 +76,7 @@ class EntryOptions(Options):
 
     @property
     def moved_by_provider(self) -> bool:
-        """Whether a provider routes the floating address. It may then lie outside the hosts' network."""
+        """Whether a provider routes the floating address, and must be told where."""
         return bool(self.announce and not self.announce.dns)
 
     @property

@@ -5,12 +5,12 @@ import json
 from holdfast.model.announce import HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
 from holdfast.model.parts import Effect, File, Package, Part, Secret, literal, running_unit, value
-from holdfast.model.programs import LIBRARY
+from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import render
 
-PROGRAM = f"{LIBRARY}/announce.py"
+PACKAGE, LAUNCHER = "announcer", "announce"
 SETTINGS, KEY = "/etc/holdfast/announce.json", "/etc/holdfast/announce.key"
 STATE = "/run/holdfast-announce"
 ANNOUNCE, DRY_RUN = "holdfast-announce", "holdfast-announce-dry-run"
@@ -31,33 +31,46 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     announce = context.spec.entry.announce
     assert announce is not None
-    packages = ("python3", "iproute2", *announce.packages, *(("bind9-dnsutils",) if announce.dns else ()))
+    tools = ("bind9-dnsutils",) if announce.dns else ("ca-certificates",) if announce.provider else ()
+    packages = ("python3", "iproute2", *announce.packages, *tools)
     return (
         *map(Package, dict.fromkeys(packages)),
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
-        File(PROGRAM, program(__package__, "announce")),
+        *package(__package__, PACKAGE),
+        launcher(LAUNCHER, f"{PACKAGE}.announce "),
         _tried(KEY, value(SECRET) if announce.key else "", sensitive=True),
         _tried(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
         _service(ANNOUNCE, "announce"),
         _service(DRY_RUN, "dry-run"),
         *running_unit(f"{ANNOUNCE}.path", render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE))),
-        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every="30s")),
+        *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=repeated_every(announce))),
         *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
 
 
+def repeated_every(announce: Announce) -> str:
+    """Return how often the holder makes sure of the address. An unknown API may allow few questions an hour."""
+    return "10s" if announce.provider else "60s" if announce.is_here else "30s"
+
+
 def settings(context: Context, announce: Announce) -> dict[str, object]:
     """Return the fields of the program's `Settings`."""
-    vip = context.spec.entry.vip
+    vip, other = context.spec.entry.vip, context.spec.other
+    # An address that only this site has must follow its holder at the standby site, too.
+    by_term = other and not (announce.provider and other.entry.vip != vip)
     return {
         "state": STATE,
         "key": KEY,
         "site": context.host.site,
-        "in_charge": IN_CHARGE if context.host.site else "",
+        "in_charge": IN_CHARGE if by_term else "",
+        "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
         "host": context.host.name,
         "addresses": [vip] if vip else [host.address for host in context.peers],
-        "contested": bool(announce.command) and len(context.peers) > 1,
+        "provider": announce.provider or "",
+        "endpoint": announce.endpoint or "",
+        "takes_s": announce.takes_s,
         "command": announce.command or "",
+        "is_here": announce.is_here or "",
         "dry_run": announce.dry_run or "",
         "dns": announce.dns or "",
         "names": context.spec.domains,
@@ -70,5 +83,5 @@ def _tried(path: str, content: str, sensitive: bool = False) -> File:
 
 
 def _service(name: str, verb: str) -> File:
-    text = render(__package__, "announce.service.j2", program=PROGRAM, verb=verb, settings=SETTINGS)
+    text = render(__package__, "announce.service.j2", program=f"{LIBRARY}/{LAUNCHER}", verb=verb, settings=SETTINGS)
     return File(f"/etc/systemd/system/{name}.service", text)

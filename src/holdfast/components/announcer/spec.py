@@ -6,6 +6,8 @@ from holdfast.model.spec import Layer, Problem, Spec
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse a command that several hosts would run against each other, and DNS updates that would move nobody."""
     path = ("layers", layer.name, "announce")
+    if spec.entry.announce and spec.entry.announce.provider and not spec.entry.vip:
+        return (Problem((*path, "provider"), "the provider has no address to move", "set vip to the one you rent"),)
     if spec.entry.moved_by_provider:
         if len(layer.hosts) > 1 and not spec.entry.vip:
             message = f"without a vip, {' and '.join(layer.hosts)} would each lead customers to themselves"

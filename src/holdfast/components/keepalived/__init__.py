@@ -1,6 +1,6 @@
 """The floating address: on exactly one edge host, and on another within a second."""
 
-from holdfast.components.keepalived.build import build, declare, drain_host, outage, place
+from holdfast.components.keepalived.build import build, check, declare, drain_host, outage, place
 from holdfast.components.keepalived.faults import MILESTONES, faults
 from holdfast.components.keepalived.probes import probes, violations
 from holdfast.components.keepalived.symptoms import SYMPTOMS
@@ -17,7 +17,7 @@ component = Component(
     probes=probes,
     drain_host=drain_host,
     membership=Membership(leaves_first=True),
-    rules=Rules(outage=outage),
+    rules=Rules(check=check, outage=outage),
     leading=Leading(roles=("holder",), violations=violations),
     drills=Drills(faults=faults, milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),

@@ -1,13 +1,14 @@
 """VRRP on every edge host."""
 
 import json
+from ipaddress import IPv4Address
 
 from holdfast.model.announce import HOLDER_FILE
 from holdfast.model.component import Context, Declaration, Drain, Need, Peer
 from holdfast.model.outage import LASTING, Loss, Outage
 from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
 from holdfast.model.programs import LIBRARY, package
-from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
 from holdfast.model.terms import EntryTerms
 
@@ -27,6 +28,8 @@ ADVERT_INTERVAL_S = 0.02
 SILENT_ADVERTS, STEP_ADVERTS = 12, 4
 # So long nobody has the address after its holder died: measured 0.5 to 0.8 s.
 MOVE_S = 1.0
+# A provider is asked within this time after that: the new holder must be sure of itself, and find out where it is.
+ASKING_S = 2.0
 # Who was silent for so long is no longer counted as one of the edge hosts, and a host that gave the address up, as
 # another was believed to hold it, tries again.
 MEMORY_S = 90.0
@@ -49,9 +52,30 @@ def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     return Declaration(needs=(Need("entry", scope="here"),), peers=peers)
 
 
-def outage(_context: Context, loss: Loss) -> Outage:
+def move_s(spec: Spec) -> float:
+    """Return how long after the holder's death visitors reach the next one."""
+    announce = spec.entry.announce
+    return MOVE_S + (ASKING_S + announce.takes_s if announce and spec.entry.moved_by_provider else 0)
+
+
+def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: the address moves."""
-    return Outage(MOVE_S if loss.left and not loss.missing else LASTING, "no visitor gets in")
+    return Outage(move_s(context.spec) if loss.left and not loss.missing else LASTING, "no visitor gets in")
+
+
+def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:
+    """Refuse a promise for which the provider is too slow."""
+    takes_s, promised_s = move_s(spec), spec.promises.rto_s
+    if not spec.entry.moved_by_provider or len(spec.hosts_of("edge")) == 1 or takes_s <= promised_s:
+        return ()
+    message = f"rto is {promised_s:g} s, but no visitor gets in for up to {takes_s:g} s when the address must move"
+    hint = f"promise {takes_s:g}s or more; or lower announce.takes, if your provider is faster"
+    return (Problem(("promises", "rto"), message, hint),)
+
+
+def lies_apart(spec: Spec) -> bool:
+    """Return whether visitors may come in by another interface than that on which the hosts talk."""
+    return bool(spec.entry.interface) or IPv4Address(spec.entry.vip) not in spec.network
 
 
 def drain_host(context: Context) -> Drain | None:
@@ -106,7 +130,8 @@ def settings(context: Context) -> dict[str, object]:
         "memory_s": MEMORY_S,
         "peer_port": PEER_PORT,
         "router": router_id(context.spec.entry.vip or ""),
-        **({"moved_by_provider": True} if context.spec.entry.moved_by_provider else {}),
+        **({"apart": True} if lies_apart(context.spec) else {}),
+        **({"moved_within_s": move_s(context.spec)} if context.spec.entry.moved_by_provider else {}),
     }
 
 
@@ -126,6 +151,8 @@ def _values(context: Context) -> dict[str, object]:
         "router_id": router_id(vip),
         "entry": entry.terms,
         "interface": context.spec.entry.interface,
+        "apart": lies_apart(context.spec),
+        "moved_by_provider": context.spec.entry.moved_by_provider,
         "advert_interval_s": ADVERT_INTERVAL_S,
         "silent_adverts": SILENT_ADVERTS + STEP_ADVERTS * place_in_line,
         "announced_every_s": announced_every_s(place_in_line),

@@ -3,18 +3,18 @@
 from dataclasses import replace
 
 from holdfast.components.injections import drop_packets, on_each_member, read_dropped
-from holdfast.components.keepalived.build import UNIT
+from holdfast.components.keepalived.build import INTERFACE_FILE, UNIT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone, Targets
 from holdfast.model.probes import Output
 from holdfast.model.quoting import shell
 
 _TABLE = "holdfast_drill_announce"
-# The interface is the one with the host's own address. This engine's ARP packets do not pass the ARP filter of the
-# kernel, so they are dropped where frames leave. Arguments: own address, floating address, table.
+# This engine's ARP packets do not pass the ARP filter of the kernel, so they are dropped where frames leave.
+# Arguments: the file that names the interfaces, floating address, table.
 _SILENCE = """
 set -eu
-device=$(ip -oneline -4 address show to "$1" | awk 'NR == 1 { print $2 }')
+device=$(sed -n 's/^.CARRIER=//p' "$1")
 nft "add table netdev $3; delete table netdev $3; table netdev $3 { chain out {
     type filter hook egress device $device priority 0; policy accept;
     arp saddr ip $2 arp daddr ip $2 counter drop; }; };"
@@ -79,7 +79,7 @@ def _unheard(known: dict[str, Context], targets: Targets, host: str) -> tuple[st
 def _silence(context: Context) -> Injection:
     vip = context.spec.entry.vip or ""
     heal = ("nft", f"add table netdev {_TABLE}; delete table netdev {_TABLE}")
-    inject = shell(_SILENCE, context.host.address, vip, _TABLE)
+    inject = shell(_SILENCE, INTERFACE_FILE, vip, _TABLE)
     shown = Evidence(("nft", "--json", "list", "table", "netdev", _TABLE), read_silence)
     return Injection(context.host.name, (inject,), (heal,), (shown,))
 

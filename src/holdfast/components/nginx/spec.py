@@ -8,6 +8,7 @@ from pydantic import Field
 
 from holdfast.model.component import Context
 from holdfast.model.fields import Domain, Network, UrlPath
+from holdfast.model.floating_address import UNREACHABLE_HINT, is_reachable
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
@@ -90,11 +91,11 @@ def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         return ()
     path = ("layers", layer.name, "vip")
     address = IPv4Address(vip)
-    if address not in spec.network and not NginxOptions.of(layer).moved_by_provider:
-        return (Problem(path, f"vip {vip} lies outside the network {spec.network}", "take an unused one of it"),)
+    if not is_reachable(spec.by_site[0]):
+        return (Problem(path, f"vip {vip} lies outside the network {spec.network}", UNREACHABLE_HINT),)
     if address in (spec.network.network_address, spec.network.broadcast_address):
         return (Problem(path, f"vip {vip} is the network's own or broadcast address", "take an unused one"),)
-    owner = next((host.name for host in spec.hosts if host.address == vip), "")
+    owner = next((host.name for host in spec.hosts if vip in (host.address, host.public)), "")
     message = f"vip {vip} is the address of host {owner}"
     return (Problem(path, message, "the floating address must be one that no host owns"),) if owner else ()
 
@@ -142,7 +143,8 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
     if options.vip:
         way = f"Visitors use the floating address {options.vip}, which one of its servers holds at a time."
         network = "The network lets an address move between servers (VRRP). Most clouds do not."
-        provider = "Your provider moves the address when asked. Add the time that it takes to every failover."
+        takes = options.announce.takes if options.announce else ""
+        provider = f"Your provider moves the address within {takes} when asked (`announce.takes`)."
         yield Note(Topic.ASSUMPTIONS, provider if options.moved_by_provider else network)
     elif options.balanced:
         way = "Visitors arrive through a load balancer, which you set up at your provider."

@@ -78,8 +78,8 @@ def _design(subject: Subject) -> Iterator[str]:
         yield f"If any one fails{where}, the others take over automatically{within}."
         if subject.proposal and (cluster := subject.proposal.cluster) and cluster.outage_s > longest_s:
             yield f"Behind your provider's load balancer, allow {amount(cluster.outage_s)}."
-        if spec.entry.vip and spec.entry.moved_by_provider:
-            yield "The time that your provider needs to move the address comes on top."
+        if spec.entry.vip and spec.entry.announce and spec.entry.moved_by_provider:
+            yield f"This assumes that your provider moves the address within {amount(spec.entry.announce.takes_s)}."
     if subject.proposal and subject.proposal.answers.database is EXTERNAL:
         yield "Your database is not in the cluster: no figure here includes its failures, backups or costs."
     if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:

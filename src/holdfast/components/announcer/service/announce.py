@@ -1,82 +1,103 @@
-"""``announce.py announce|dry-run SETTINGS``: leads customers here if they belong here, or tries whether it could.
+"""``announce announce|dry-run SETTINGS``: leads customers here if they belong here, or tries whether it could.
 
 Why either one failed is kept in the state folder, in a file with its name, until it succeeds.
 """
 
-import os
 import re
 import sys
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import holds_within, retried, wait_until
 
-TIMEOUT_S = 30.0
+from .hook import Hook
+from .providers import PROVIDERS, DigitalOcean, Hetzner, Refused
+from .settings import Settings
+
 # A busy holder may lose the floating address for a moment. The provider should not hear of that.
 SETTLE_S = 1.0
-TTL_S = 30
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """What the design tells it.
-
-    ``in_charge``: the file that holds the term while this site is in charge; "" without sites. ``addresses``: where
-    customers must go. ``contested``: only the one among several hosts that holds the address may announce.
-    """
-
-    state: str
-    key: str
-    site: str
-    in_charge: str
-    host: str
-    addresses: list[str]
-    contested: bool
-    command: str
-    dry_run: str
-    dns: str
-    names: list[str]
+# Hetzner Cloud allows a request a second for a whole project, and two hosts may wait for a move at once.
+POLL_S = 2.0
+# An API of which nothing is known may allow as few as 50 moves an hour.
+LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
+# Every API refuses a call now and then. So many failures in a row are worth a person's attention.
+REPORTED_FROM = 5
+# The others come of an answer that is not as its provider documents it.
+TROUBLE = (Failed, LookupError, TypeError, ValueError)
 
 
 def claim(settings: Settings) -> str | None:
     """Return the term in which customers belong here, "" without sites; None when they belong elsewhere."""
-    holder = ("ip", "address", "show", "to", settings.addresses[0])
-    if settings.contested and not commands.output(holder, TIMEOUT_S):
-        return None
     try:
+        if settings.holder and not holds(settings):
+            return None
         return Path(settings.in_charge).read_text().strip() if settings.in_charge else ""
     except FileNotFoundError:
         return None
 
 
-def updates(settings: Settings, dry: bool) -> str:
-    """Return the input of nsupdate: one atomic update for each name, as they may be in different zones."""
-    lines = [f"server {settings.dns}"]
-    for name in settings.names:
-        added = (f"update add {name}. {TTL_S} A {address}" for address in settings.addresses)
-        # Deleting a record that does not exist changes nothing, but needs the same key and the same permission.
-        lines += [f"update delete {name}. A 0.0.0.0"] if dry else [f"update delete {name}. A", *added]
-        lines.append("send")
-    return "\n".join(lines) + "\n"
+def holds(settings: Settings) -> bool:
+    """Return whether this host was elected, and has the address. That alone may be a network manager's work."""
+    shown = ("ip", "address", "show", "to", settings.addresses[0])
+    return Path(settings.holder).read_text().strip() == "1" and bool(commands.output(shown, settings.timeout_s))
 
 
-def attempt(settings: Settings, term: str, dry: bool) -> str:
-    """Run the hook once; return why it failed, "" when it did not."""
-    shell = ("sh", "-ec", settings.dry_run if dry else settings.command)
-    argv, stdin = (("nsupdate", "-v", "-k", settings.key), updates(settings, dry)) if settings.dns else (shell, "")
-    environment = os.environ | {
-        "HOLDFAST_SITE": settings.site,
-        "HOLDFAST_TERM": term,
-        "HOLDFAST_HOST": settings.host,
-        "HOLDFAST_ADDRESS": settings.addresses[0],
-        "HOLDFAST_KEY_FILE": settings.key,
-    }
-    # A group of its own: the timeout also ends its children, which might otherwise move the address much later.
-    done = commands.run(argv, TIMEOUT_S, feed=stdin, env=environment, process_group=0).as_text()
-    if done.ok:
-        return ""
-    return last_words(done.stderr or done.stdout, Path(settings.key).read_text()) or f"exit code {done.exit_code}"
+def api_of(settings: Settings) -> Hetzner | DigitalOcean:
+    """Return the API of the provider that the settings name."""
+    token = Path(settings.key).read_text().strip()
+    if not re.fullmatch(r"[!-~]+", token):
+        raise Failed("the key file must hold the API token, and nothing else")
+    return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
+
+
+def lead(settings: Settings, term: str) -> None:
+    """Ask where the address is, move it if it is elsewhere, and wait until it is here. Raises one of `TROUBLE`."""
+    way = api_of(settings) if settings.provider else Hook(settings, term)
+    if way.is_here():
+        return
+    if settings.holder:
+        # The question has used up a part of that time.
+        held_s = time.time() - Path(settings.holder).stat().st_mtime
+        time.sleep(min(SETTLE_S, max(0.0, SETTLE_S - held_s)))
+    if claim(settings) != term:
+        return
+    way.move()
+    if settings.can_ask:
+        print(f"the provider is moving {settings.addresses[0]} here", flush=True)
+    wait_until(
+        "the provider to move the address",
+        lambda: claim(settings) != term or way.has_arrived(),
+        settings.timeout_s,
+        max(POLL_S, settings.takes_s / 10),
+    )
+
+
+def announce(settings: Settings, term: str | None) -> None:
+    """Lead customers here if they belong here. Raises one of `TROUBLE`.
+
+    An address that other hosts could hold is looked after each time: one that was cut off may have claimed it.
+    """
+    done, wanted = Path(settings.state, "done"), f"{term} {settings}"
+    is_news = not done.exists() or done.read_text() != wanted
+    if term is not None and (is_news or settings.holder or settings.can_ask):
+        lead(settings, term)
+    if term is None or claim(settings) != term:
+        done.unlink(missing_ok=True)
+    elif is_news:
+        done.write_text(wanted)
+        print(f"customers are led to {', '.join(settings.addresses)}")
+
+
+def pause_s(settings: Settings, failures: int, error: Exception) -> float:
+    """Return how long to leave the provider alone after so many failures in a row, the last one with this error.
+
+    The first is tried again at once: customers are waiting.
+    """
+    longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
+    wished_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, Refused) else 0.0
+    return max(wished_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
 
 
 def last_words(output: str, key: str) -> str:
@@ -86,24 +107,46 @@ def last_words(output: str, key: str) -> str:
     return output.strip().rpartition("\n")[2][:300]
 
 
-def announce(settings: Settings) -> str:
-    """Lead customers here if they belong here; return why that failed, "" when all is well.
+def explained(settings: Settings, error: Exception) -> str:
+    """Return an error as one line for people."""
+    text = str(error) if isinstance(error, Failed) else f"the answer makes no sense: {error!r}"
+    return last_words(text, Path(settings.key).read_text())
 
-    A contested address is announced again each time: a host that was cut off may have claimed it meanwhile.
+
+def attempt(settings: Settings) -> bool:
+    """Announce once, and back off if that fails. Return whether all is done.
+
+    The pause is not systemd's, which would go on after the address has come back or a new key has arrived.
     """
-    done = Path(settings.state, "done")
-    if settings.contested and claim(settings) is not None:
-        time.sleep(SETTLE_S)
-    if (term := claim(settings)) is None:
-        done.unlink(missing_ok=True)
-        return ""
-    wanted = f"{term} {settings}"
-    is_news = not done.exists() or done.read_text() != wanted
-    if (is_news or settings.contested) and (failure := attempt(settings, term, dry=False)):
-        return failure
-    if is_news:
-        done.write_text(wanted)
-        print(f"customers are led to {', '.join(settings.addresses)}")
+    term, key = claim(settings), Path(settings.key)
+    count, report = Path(settings.state, "failures"), Path(settings.state, "announce")
+    tried = key.read_text()
+    try:
+        announce(settings, term)
+    except TROUBLE as error:
+        failures, why = records.read_or(int, count, 0) + 1, explained(settings, error)
+        count.write_text(str(failures))
+        report.write_text(why if failures >= REPORTED_FROM else "")
+        print(f"announce failed: {why}", flush=True)
+        wait_s = pause_s(settings, failures, error)
+        holds_within(lambda: (claim(settings), key.read_text()) != (term, tried), wait_s, interval_s=0.5)
+        return False
+    count.unlink(missing_ok=True)
+    report.write_text("")
+    # A path unit misses what changes while its service runs.
+    return claim(settings) == term
+
+
+def dry_run(settings: Settings) -> str:
+    """Return why customers could not be led here, "" when they could."""
+    try:
+        if settings.provider:
+            # One refusal must not be a warning for a whole day.
+            retried(lambda: api_of(settings).is_here(), TROUBLE, 3 * POLL_S, POLL_S)
+        else:
+            Hook(settings, "").dry_run()
+    except TROUBLE as error:
+        return explained(settings, error)
     return ""
 
 
@@ -111,13 +154,13 @@ def main(verb: str, file: str) -> int:
     """Return 1 when systemd must start it again."""
     settings = records.read(Settings, Path(file))
     Path(settings.state).mkdir(mode=0o700, exist_ok=True)
-    dry, before = verb == "dry-run", claim(settings)
-    failure = attempt(settings, "", dry=True) if dry else announce(settings)
+    if verb == "announce":
+        return int(not attempt(settings))
+    failure = dry_run(settings)
     Path(settings.state, verb).write_text(failure)
     if failure:
         print(f"{verb} failed: {failure}")
-    # A path unit misses what changes while its service runs.
-    return int(not dry and (bool(failure) or claim(settings) != before))
+    return 0
 
 
 if __name__ == "__main__":

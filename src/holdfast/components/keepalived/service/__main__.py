@@ -18,7 +18,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from .gateway import Gateway, Pings
+from .gateway import Gateway, Pings, Routed, Uplink
 from .peers import Lines, Peers, hears_adverts, keep_asking
 
 # A killed server is back within half a second: two silent checks in a row mean more than that.
@@ -30,7 +30,11 @@ ROUTES = Path("/proc/net/fib_trie")
 
 
 class Settings(NamedTuple):
-    """``port``, ``name``, ``path``: of the request that checks the edge. ``hosts``: all edge hosts' addresses."""
+    """``port``, ``name``, ``path``: of the request that checks the edge. ``hosts``: all edge hosts' addresses.
+
+    ``apart``: visitors may come in by another interface than the other hosts. ``moved_within_s``: how long a move
+    takes where a provider makes it, else 0.
+    """
 
     folder: str
     vip: str
@@ -42,7 +46,8 @@ class Settings(NamedTuple):
     memory_s: float
     peer_port: int
     router: int
-    moved_by_provider: bool = False
+    apart: bool = False
+    moved_within_s: float = 0.0
 
 
 class Streak:
@@ -110,11 +115,14 @@ def keep(check: Callable[[], bool], streak: Streak, every_s: float, report: Call
 
 
 class Holding:
-    """Whether this host holds the address, and since when: by keepalived's word, and by the kernel's."""
+    """Whether this host holds the address, and since when: by keepalived's word, and by the kernel's.
 
-    def __init__(self, address: str) -> None:
+    ``was_standby``: keepalived's last word before this program began. An address that is here then is not its work.
+    """
+
+    def __init__(self, address: str, was_standby: bool = False) -> None:
         self._address = address
-        self._since_s = time.monotonic() if is_here(address) else None
+        self._since_s = time.monotonic() if is_here(address) and not was_standby else None
 
     def take(self, held: bool) -> None:
         """Take in keepalived's word, which comes with every change."""
@@ -168,6 +176,14 @@ def vital_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
+def witness(settings: Settings) -> Gateway:
+    """Return the witness that fits the network."""
+    own, uplink = settings.hosts[settings.host], Uplink(time.monotonic()) if settings.apart else None
+    if settings.moved_within_s:
+        return Routed(own, settings.vip, settings.moved_within_s, uplink, partial(is_here, settings.vip))
+    return Gateway(own, settings.vip, settings.memory_s, uplink)
+
+
 def main(settings: Settings) -> None:
     """Check the edge, ask the other edge hosts, and note who holds, for ever."""
     folder, port = Path(settings.folder), settings.port
@@ -178,16 +194,16 @@ def main(settings: Settings) -> None:
     )
     check = partial(edge_answers, port, settings.name, settings.path)
     vital_thread(lambda: keep(check, Streak(EDGE_FALL, EDGE_RISE), EDGE_EVERY_S, report))
-    holding = Holding(settings.vip)
+    holder = folder / "holder"
+    holding = Holding(settings.vip, bool(settings.moved_within_s) and holder.exists() and holder.read_text() == "0\n")
     own, hosts = settings.host, settings.hosts
     if len(hosts) > 1:
         memory_s, others = settings.memory_s, [each for each in hosts if each != own]
-        gateway = Gateway(hosts[own], settings.vip, memory_s)
+        gateway = witness(settings)
         peers = Peers(own, others, holding.held_s, memory_s, gateway)
-        pings = Pings(gateway, settings.moved_by_provider)
-        lines = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), pings)
+        lines = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), Pings(gateway))
         vital_thread(lambda: keep_asking(lines, partial(yields, folder)))
-    listen(folder / "news", folder / "holder", holding)
+    listen(folder / "news", holder, holding)
 
 
 if __name__ == "__main__":

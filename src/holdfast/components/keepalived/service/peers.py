@@ -12,12 +12,13 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 
-from .gateway import CALM_S as WITNESS_S
-from .gateway import Gateway, Pings, Witness
+from .gateway import GAP_S, Gateway, Pings, Witness
 from .quorum import EdgeView, why_not
 
 VRRP, FAREWELL = 112, 0
 ASK, TELL = b"who holds?", "holds"
+# The last word of an answer, from a host whose uplink is sound.
+SOUND = " +uplink"
 # Adverts come every 0.02 s, and the first standby takes over after 0.25 s of silence. Until then the others must have
 # been asked and have answered. Adverts are looked at a few at a time, as each would cost a start of this program: a
 # host asks when none came between two looks (0.08 to 0.12 s), and decides 0.05 s later.
@@ -62,6 +63,8 @@ class Peers:
         self.adverts: dict[str, tuple[float, float]] = {}
         self.answers: dict[str, tuple[float, dict[str, float]]] = {}
         self.known: dict[str, float] = {}
+        # When each host last said that its uplink is sound.
+        self.sound: dict[str, float] = {}
 
     def hear(self, holder: str, priority: int, now_s: float) -> None:
         """Note an advert; the last one of a holder that leaves has priority 0."""
@@ -74,8 +77,17 @@ class Peers:
     def take(self, other: str, text: str, now_s: float) -> None:
         """Note an answer."""
         self.known[other] = now_s
-        self.answers[other] = (now_s, read(text))
+        self.answers[other] = (now_s, read(text.removesuffix(SOUND)))
+        if text.endswith(SOUND):
+            self.sound[other] = now_s
+        else:
+            self.sound.pop(other, None)
         self.gateway.begin(now_s)
+
+    def answer(self, now_s: float) -> str:
+        """Return what this host tells one that asks."""
+        uplink = self.gateway.uplink
+        return written(self.holders(now_s)) + (SOUND if uplink and uplink.is_sound(now_s) else "")
 
     def holders(self, now_s: float) -> dict[str, float]:
         """Return who holds the address as far as this host knows by itself, and for how long."""
@@ -100,7 +112,12 @@ class Peers:
             return None
         answers = self._recent_answers(now_s)
         witness = Witness.UNKNOWN if answers else self.gateway.says(now_s, self.since_s, held_s)
-        return why_not(self.own, EdgeView(held_s, not silent, answers, self._count(now_s), witness))
+        view = EdgeView(held_s, not silent, answers, self._count(now_s), witness, self._better(now_s))
+        return why_not(self.own, view)
+
+    def _better(self, now_s: float) -> tuple[str, ...]:
+        lost = self.gateway.uplink and self.gateway.uplink.is_lost(now_s)
+        return tuple(other for other, at_s in sorted(self.sound.items()) if lost and now_s - at_s < GAP_S)
 
     def _recent_answers(self, now_s: float) -> Mapping[str, Mapping[str, float]]:
         for_s = HOLDER_S if self.situation is Situation.HOLDS else ANSWER_S
@@ -172,8 +189,8 @@ class Lines:
             except OSError:
                 continue
         now_s = time.monotonic()
-        if self.pings and (not self.peers.is_answered(now_s) or now_s - self.pinged_s > WITNESS_S):
-            self.pings.ask(self.peers.situation is Situation.HOLDS)
+        if self.pings and (not self.peers.is_answered(now_s) or now_s - self.pinged_s > self.pings.every_s):
+            self.pings.ask(self.peers.situation is Situation.HOLDS, self.peers.situation is Situation.SILENT)
             self.pinged_s = now_s
 
     def look(self) -> None:
@@ -212,7 +229,7 @@ class Lines:
             self.peers.take(self.calls[ready], data.decode("ascii", "replace"), now_s)
         elif data == ASK and sender[0] in self.names:
             with suppress(OSError):
-                self.door.sendto(written(self.peers.holders(now_s)).encode(), sender)
+                self.door.sendto(self.peers.answer(now_s).encode(), sender)
 
 
 def hears_adverts() -> socket.socket:

@@ -16,7 +16,7 @@ class EdgeView:
     ``held_s``: for how long it has held the address, None: it does not. ``hears``: whether another's adverts arrive.
     ``told``: what each host that answers says: whom it knows as a holder (itself, or by adverts), and for how long.
     ``known``: how many edge hosts there were lately, this one included. ``witness``: what the gateway shows to a host
-    that nobody answers.
+    that nobody answers. ``better``: who reaches its gateway, while this host has lost its uplink.
     """
 
     held_s: float | None
@@ -24,13 +24,16 @@ class EdgeView:
     told: Mapping[str, Mapping[str, float]]
     known: int
     witness: Witness = Witness.UNKNOWN
+    better: tuple[str, ...] = ()
 
 
 def why_not(own: str, view: EdgeView) -> str:
     """Return why a host may not hold the address now, "" when it may.
 
-    Only who is silenced or silent is judged: as long as adverts arrive, keepalived itself knows what to do.
+    As long as adverts arrive, keepalived itself knows what to do, but for an uplink that is dead and has a carrier.
     """
+    if view.better:
+        return f"the gateway does not answer this host, but it answers {view.better[0]}: visitors cannot get here"
     if view.held_s is None and view.hears:
         return ""
     if why := _cut_off(view):

@@ -1,0 +1,39 @@
+"""What the design tells the announcer."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The options of ``announce``, and what this host must know beside them.
+
+    ``in_charge``: the file that holds the term while this site is in charge; "" if that does not matter. ``holder``:
+    the file that says whether this host holds the floating address; "" if no other host could. ``addresses``: where
+    customers must go.
+    """
+
+    state: str
+    key: str
+    site: str
+    in_charge: str
+    holder: str
+    host: str
+    addresses: list[str]
+    provider: str
+    endpoint: str
+    takes_s: float
+    command: str
+    is_here: str
+    dry_run: str
+    dns: str
+    names: list[str]
+
+    @property
+    def can_ask(self) -> bool:
+        """Whether there is a way to learn where the address is."""
+        return bool(self.provider or self.is_here)
+
+    @property
+    def timeout_s(self) -> float:
+        """How long a command or a move may take: to begin again is no faster than to wait."""
+        return max(30.0, 2 * self.takes_s)

@@ -1,0 +1,23 @@
+"""Where the floating address of a site may lie."""
+
+from ipaddress import IPv4Address, IPv4Network
+
+from holdfast.model.spec import Spec
+
+UNREACHABLE_HINT = (
+    "take an unused one of it; for a public block, give the edge hosts their public addresses or name the interface; "
+    "for a provider's address, set announce"
+)
+
+
+def is_reachable(site: Spec) -> bool:
+    """Return whether the file shows how visitors get to the floating address, if there is one.
+
+    The size of a public block is not in the file. One of more than 256 addresses may need its interface named.
+    """
+    entry = site.entry
+    if not entry.vip or entry.moved_by_provider or entry.interface or IPv4Address(entry.vip) in site.network:
+        return True
+    block = IPv4Network(f"{entry.vip}/24", strict=False)
+    public = [site.host(name).public for name in site.hosts_of("edge")]
+    return all(each and IPv4Address(each) in block for each in public)
