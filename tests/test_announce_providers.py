@@ -1,7 +1,9 @@
 """What the announcer asks of Hetzner Cloud and DigitalOcean, and how it takes their answers."""
 
 import json
+import os
 import threading
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
@@ -69,8 +71,8 @@ def cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cloud]:
 def hetzner(cloud: Cloud, tmp_path: Path) -> Settings:
     (tmp_path / "key").write_text(f"{TOKEN}\n")
     cloud.answers = {LIST: [floating(OTHER)], ASSIGN: [action("running")], "/v1/actions/9": [action("success")]}
-    key, endpoint = str(tmp_path / "key"), providers.METADATA
-    return Settings(str(tmp_path), key, "", "", "", "a", [VIP], "hetzner", endpoint, 0, "", "", "", "", [])
+    key, alone, endpoint = str(tmp_path / "key"), str(tmp_path / "alone"), providers.METADATA
+    return Settings(str(tmp_path), key, "", "", "", alone, "a", [VIP], "hetzner", endpoint, 0, "", "", "", "", [])
 
 
 def floating(server: int | None, address: str = VIP, next_page: int | None = None) -> object:
@@ -131,6 +133,18 @@ def test_a_failure_is_reported_when_it_lasts(
     assert not report.read_text()
 
 
+def test_a_host_that_is_alone_does_not_fight_for_the_address(cloud: Cloud, hetzner: Settings) -> None:
+    Path(hetzner.alone).write_text("1\n")
+    assert announce.attempt(hetzner)
+    assert not announce.attempt(hetzner)
+    assert len(cloud.orders) == 1
+    os.utime(Path(hetzner.state, "done"), (0, time.time() - announce.LEFT_S))
+    assert announce.attempt(hetzner)
+    Path(hetzner.alone).write_text("0\n")
+    assert announce.attempt(hetzner)
+    assert len(cloud.orders) == 3
+
+
 def test_an_address_that_was_not_won_by_election_is_not_claimed(hetzner: Settings, tmp_path: Path) -> None:
     settings = replace(hetzner, holder=str(tmp_path / "holder"), addresses=["127.0.0.1"])
     assert announce.claim(settings) is None
@@ -158,5 +172,5 @@ def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: Settings) -> None:
     assert announce.pause_s(hetzner, 1, Failed()) == 0
     cloud.answers[LIST] = [429]
     with pytest.raises(providers.Refused) as refused:
-        announce.lead(hetzner, "")
+        announce.lead(hetzner, "", may_move=True)
     assert announce.pause_s(hetzner, 1, refused.value) == 45

@@ -226,7 +226,9 @@ def test_hosts_ask_one_another_by_datagrams() -> None:
         others = [each for each in hosts if each != own]
         peers = Peers(own, others, lambda: held_s, MEMORY_S, Gateway(OWN, VIP, MEMORY_S))
         threading.Thread(
-            target=keep_asking, args=(Lines(peers, hosts, port, 100, None, None), say), daemon=True
+            target=keep_asking,
+            args=(Lines(peers, hosts, port, 100, None, None), say, lambda _alone: None),
+            daemon=True,
         ).start()
         return peers
 

@@ -8,6 +8,8 @@ from holdfast.model.fields import Address, Duration, PackageName, Section, Shell
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"
+# This one says 1 while the host reaches no other edge host.
+ALONE_FILE = "/run/holdfast-vip/alone"
 Endpoint = Annotated[
     str, matching(r"https?://[\w.-]+(:\d+)?", "an address without a path, such as https://192.0.2.1")
 ]

@@ -2,7 +2,7 @@
 
 import json
 
-from holdfast.model.announce import HOLDER_FILE, Announce
+from holdfast.model.announce import ALONE_FILE, HOLDER_FILE, Announce
 from holdfast.model.component import Context, Declaration, Need
 from holdfast.model.parts import Effect, File, Package, Part, Secret, literal, running_unit, value
 from holdfast.model.programs import LIBRARY, launcher, package
@@ -64,6 +64,7 @@ def settings(context: Context, announce: Announce) -> dict[str, object]:
         "site": context.host.site,
         "in_charge": IN_CHARGE if by_term else "",
         "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
+        "alone": ALONE_FILE,
         "host": context.host.name,
         "addresses": [vip] if vip else [host.address for host in context.peers],
         "provider": announce.provider or "",

@@ -22,6 +22,9 @@ SETTLE_S = 1.0
 POLL_S = 2.0
 # An API of which nothing is known may allow as few as 50 moves an hour.
 LONGEST_PAUSE_S, LONGEST_PAUSE_OF_HOOK_S, LONGEST_RETRY_AFTER_S = 30.0, 120.0, 300.0
+# A host that reaches no other one leaves them an address that they have taken from it for so long. Not for ever: they
+# may have died since.
+LEFT_S = 90.0
 # Every API refuses a call now and then. So many failures in a row are worth a person's attention.
 REPORTED_FROM = 5
 # The others come of an answer that is not as its provider documents it.
@@ -52,11 +55,22 @@ def api_of(settings: Settings) -> Hetzner | DigitalOcean:
     return PROVIDERS[settings.provider](settings.endpoint, token, settings.addresses[0])
 
 
-def lead(settings: Settings, term: str) -> None:
+def must_leave(settings: Settings, done: Path) -> bool:
+    """Return whether this host is alone, and had the address a moment ago: if it is gone, another one lives."""
+    alone = Path(settings.alone)
+    is_alone = alone.exists() and alone.read_text().strip() == "1"
+    return settings.can_ask and is_alone and time.time() - done.stat().st_mtime < LEFT_S
+
+
+def lead(settings: Settings, term: str, may_move: bool) -> None:
     """Ask where the address is, move it if it is elsewhere, and wait until it is here. Raises one of `TROUBLE`."""
     way = api_of(settings) if settings.provider else Hook(settings, term)
     if way.is_here():
         return
+    if not may_move:
+        raise Failed(
+            "another host has taken the address, and this one reaches no other: it does not take it back yet"
+        )
     if settings.holder:
         # The question has used up a part of that time.
         held_s = time.time() - Path(settings.holder).stat().st_mtime
@@ -82,11 +96,12 @@ def announce(settings: Settings, term: str | None) -> None:
     done, wanted = Path(settings.state, "done"), f"{term} {settings}"
     is_news = not done.exists() or done.read_text() != wanted
     if term is not None and (is_news or settings.holder or settings.can_ask):
-        lead(settings, term)
+        lead(settings, term, may_move=is_news or not must_leave(settings, done))
     if term is None or claim(settings) != term:
         done.unlink(missing_ok=True)
-    elif is_news:
-        done.write_text(wanted)
+        return
+    done.write_text(wanted)
+    if is_news:
         print(f"customers are led to {', '.join(settings.addresses)}")
 
 

@@ -8,8 +8,8 @@ class Settings:
     """The options of ``announce``, and what this host must know beside them.
 
     ``in_charge``: the file that holds the term while this site is in charge; "" if that does not matter. ``holder``:
-    the file that says whether this host holds the floating address; "" if no other host could. ``addresses``: where
-    customers must go.
+    the file that says whether this host holds the floating address; "" if no other host could. ``alone``: the file
+    that says whether it reaches no other edge host. ``addresses``: where customers must go.
     """
 
     state: str
@@ -17,6 +17,7 @@ class Settings:
     site: str
     in_charge: str
     holder: str
+    alone: str
     host: str
     addresses: list[str]
     provider: str

@@ -202,7 +202,7 @@ def main(settings: Settings) -> None:
         gateway = witness(settings)
         peers = Peers(own, others, holding.held_s, memory_s, gateway)
         lines = Lines(peers, hosts, settings.peer_port, settings.router, hears_adverts(), Pings(gateway))
-        vital_thread(lambda: keep_asking(lines, partial(yields, folder)))
+        vital_thread(lambda: keep_asking(lines, partial(yields, folder), partial(write, folder / "alone")))
     listen(folder / "news", holder, holding)
 
 

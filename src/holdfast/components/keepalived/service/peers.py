@@ -239,9 +239,12 @@ def hears_adverts() -> socket.socket:
     return made
 
 
-def keep_asking(lines: Lines, report: Callable[[str], None]) -> None:
-    """Ask, answer and judge for ever; tell why this host may not hold the address ("": it may) when that changes."""
-    peers, asked_s, verdict, seen_s = lines.peers, 0.0, "", time.monotonic()
+def keep_asking(lines: Lines, report: Callable[[str], None], report_alone: Callable[[bool], None]) -> None:
+    """Ask, answer and judge for ever.
+
+    Tell why this host may not hold the address ("": it may), and whether no other one answers, when either changes.
+    """
+    peers, asked_s, verdict, seen_s, alone = lines.peers, 0.0, "", time.monotonic(), False
     while True:
         now_s = time.monotonic()
         lines.look()
@@ -251,6 +254,8 @@ def keep_asking(lines: Lines, report: Callable[[str], None]) -> None:
         if found is not None and bool(found) != bool(verdict):
             report(found)
             verdict = found
+        if alone != (now_s - peers.gateway.alone_s > GAP_S):
+            report_alone(alone := not alone)
         if now_s - asked_s >= peers.pause_s(now_s):
             lines.ask()
             asked_s = now_s
