@@ -201,7 +201,8 @@ def test_an_engine_is_named_in_its_own_folder_only() -> None:
 
 
 def test_core_never_asks_for_a_component_by_its_name() -> None:
-    names = ORDINARY - {"app"}
+    # These two are keys of the cluster file as well.
+    names = ORDINARY - {"app", "wireguard"}
     must_be_empty(
         (
             f"{house.name(path)}:{line} has the string {text!r}"

@@ -64,9 +64,19 @@ def test_one_server_talks_to_nobody_and_needs_no_tunnel() -> None:
         ("a: {address: 10.213.0.1}", "wireguard: true", "missing key 'public' in host a"),
         ("a: {address: 203.0.113.2, public: 203.0.113.2}", "wireguard: true", "is that inside the tunnel"),
         (f"{THREE}, d: 203.0.113.2", "wireguard: true", "duplicate public address 203.0.113.2: host a has it"),
-        ("a: {public: 203.0.113.2, address: 10.213.211.120}, b: 203.0.113.3, c: 203.0.113.4", "wireguard: true", "give it another"),
+        (
+            "a: {public: 203.0.113.2, address: 10.213.211.120}, b: 203.0.113.3, c: 203.0.113.4",
+            "wireguard: true",
+            "give it another",
+        ),
     ],
 )
 def test_one_fault_is_told_with_its_place(hosts: str, more: str, words: str) -> None:
     with pytest.raises(SpecError, match=f"^f:2:.*{words}.*$"):
         read(hosts, more)
+
+
+def test_a_floating_address_inside_the_tunnel_is_refused() -> None:
+    layers = "edge: {vip: 10.213.0.100}, app: {source: shop, command: shop}"
+    with pytest.raises(SpecError, match=r"^f:4:\d+: vip 10.213.0.100 lies inside the tunnel.*$"):
+        parse(f"name: shop\nwireguard: true\nhosts: {{{THREE}}}\nlayers: {{{layers}}}\n", "f", lambda *_: "0" * 64)

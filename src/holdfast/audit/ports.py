@@ -28,11 +28,18 @@ class Tried:
     taken: Mapping[str, frozenset[Target]]
 
 
+def _public(design: Design) -> dict[str, str]:
+    """Return the public addresses that hosts have beside their own."""
+    return {host.name: host.public for host in design.spec.hosts if host.public}
+
+
 def expected(design: Design, source: str) -> frozenset[Target]:
     """Return which addresses and TCP ports a host may reach by the design, or everybody for ""."""
     address = {host.name: host.address for host in design.spec.hosts}
     own = [each for each in design.flows if each.protocol == "tcp" and each.source in ("", source)]
+    public = _public(design)
     found = {(address[each.target], each.port) for each in own if each.target != source}
+    found |= {(public[each.target], each.port) for each in own if not each.source and each.target in public}
     if vip := design.spec.entry.vip:
         # The floating address is on one of the edge hosts.
         edge = design.spec.hosts_of("edge")
@@ -44,13 +51,17 @@ def attempts(design: Design, heard: Mapping[str, Iterable[int]]) -> Mapping[str,
     """Return what is to be tried from where; ``heard``: the ports on which each host listens."""
     address = {host.name: host.address for host in design.spec.hosts}
     vip = (design.spec.entry.vip,) if design.spec.entry.vip else ()
+    public = _public(design)
+    every = (*address.items(), *public.items())
     # Whoever connects there is taken for a member.
-    spared = {(address[each.target], each.port) for each in design.flows if each.transient}
+    transient = [each for each in design.flows if each.transient]
+    spared = {(at, each.port) for each in transient for host, at in every if host == each.target}
     ports = {port for own in heard.values() for port in own}
     ports |= {each.port for each in design.flows if each.protocol == "tcp"}
-    found = {"": [(each, port) for each in (*address.values(), *vip) for port in sorted({*COMMON, *ports})]}
+    outside = (*(address | public).values(), *vip)
+    found = {"": [(each, port) for each in outside for port in sorted({*COMMON, *ports})]}
     for source in heard:
-        found[source] = [(address[host], port) for host in address if host != source for port in sorted(ports)]
+        found[source] = [(at, port) for host, at in every if host != source for port in sorted(ports)]
     return {source: tuple(each for each in own if each not in spared) for source, own in found.items()}
 
 
@@ -78,7 +89,7 @@ async def try_ports(design: Design, fleet: Fleet, heard: Mapping[str, Iterable[i
 
 def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tried) -> tuple[AuditFinding, ...]:
     """Return each port that is open without a need, with who reaches it."""
-    names = {host.address: host.name for host in design.spec.hosts}
+    names = {at: host.name for host in design.spec.hosts for at in (host.address, host.public) if at}
     reached: dict[tuple[str, str, int], list[str]] = {}
     for source, taken in sorted(found.taken.items()):
         for address, port in sorted(taken - expected(design, source)):
@@ -107,7 +118,7 @@ def _finding(port: tuple[str, str, int], sources: list[str], program: str | None
     else:
         severity, what = Severity.LOW, "has a listener that nothing needs; only the firewall blocks it"
     who = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
-    names = [each or "outside" for each in sources]
+    names = [each or "outside" for each in dict.fromkeys(sources)]
     evidence = f"{who}; it accepted a connection from {', '.join(names)}" if names else who
     remedy = f"stop the listener ({program or 'see ss -tulpn'})"
     if sources:

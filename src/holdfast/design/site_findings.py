@@ -21,7 +21,9 @@ def site_findings(design: Design) -> Iterator[Finding]:
         yield Finding(what, "sites", "set announce in the edge layer")
     yield from _losses(spec, first, second)
     ports = ", ".join(f"{port}/{protocol}" for port, protocol in _ports_between(design))
-    remedy = "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
+    remedy = (
+        "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
+    )
     yield Finding(f"they connect to each other at {ports}", "sites", remedy, "info")
 
 

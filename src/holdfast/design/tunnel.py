@@ -10,6 +10,7 @@ from holdfast.design.document import Document, HostEntry
 from holdfast.design.sites import site_of
 from holdfast.design.validation_messages import FieldError
 from holdfast.model.grouping import grouped
+from holdfast.model.spec import Spec
 
 # Of the first site and of the standby. Large, so that two names rarely get the same address.
 NETWORK, STANDBY_NETWORK = IPv4Network("10.213.0.0/16"), IPv4Network("10.214.0.0/16")
@@ -76,6 +77,16 @@ def tunnel_faults(document: Document, data: Mapping[str, Any]) -> Iterator[Field
         yield from (
             FieldError(("hosts", name, "public"), message, "every host has its own") for name in others if public
         )
+
+
+def hidden_vips(spec: Spec) -> Iterator[FieldError]:
+    """Yield a fault for a floating address inside the tunnel."""
+    for site in spec.by_site if spec.wireguard else ():
+        if (vip := site.entry.vip) and IPv4Address(vip) in site.network:
+            standby = site.site if site.site and site.site.standby else None
+            home = ("sites", standby.name) if standby else ("layers", site.of_kind("edge")[0].name)
+            message = f"vip {vip} lies inside the tunnel, where no visitor gets"
+            yield FieldError((*home, "vip"), message, "take a public one that your provider moves: see announce")
 
 
 def among_strangers(document: Document) -> Iterator[FieldError]:

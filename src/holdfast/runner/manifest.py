@@ -5,7 +5,18 @@ from dataclasses import fields
 from hashlib import sha256
 
 from holdfast.host.certificates import RENEW_BEFORE
-from holdfast.model.parts import Certificate, Effect, File, KeyPair, Part, Secret, key_of, put_values, value, values_in
+from holdfast.model.parts import (
+    Certificate,
+    Effect,
+    File,
+    KeyPair,
+    Part,
+    Secret,
+    key_of,
+    put_values,
+    value,
+    values_in,
+)
 from holdfast.runner.agent import Data
 
 

@@ -243,7 +243,7 @@ def _users_own(options: NginxOptions) -> tuple[Part, ...]:
 
 
 def _addresses(site: Spec) -> tuple[str, ...]:
-    own = tuple(site.host(name).address for name in site.hosts_of("edge"))
+    own = tuple(at for each in map(site.host, site.hosts_of("edge")) for at in (each.address, each.public) if at)
     return (site.entry.vip, *own) if site.entry.vip else own
 
 

@@ -67,6 +67,8 @@ def settings(context: Context) -> dict[str, object]:
         "mtu_bytes": MTU_BYTES,
         "prefix": spec.network.prefixlen,
         "routes": [str(other.network)] if other else [],
+        # Keys are made after the plan, which must know that this file will change.
+        "rotating": spec.rotation.overlaps,
         # With its keys, so that new ones are loaded.
         "host": _described(context.host),
         "peers": [_described(host) for host in hosts if host != context.host],

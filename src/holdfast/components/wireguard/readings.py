@@ -10,7 +10,7 @@ SESSION_S = 180
 
 
 def read_tunnel(output: Output, port: int) -> Reading:
-    """Read the state of the tunnel. A silent peer is only a warning: it may be dead, which is no fault of this host."""
+    """Read the tunnel's state. A silent peer is only a warning: it may be dead, which is no fault of this host."""
     if output.exit_code:
         return Reading(State.DOWN, reason=f"the tunnel {output.silence}")
     found = json.loads(output.stdout)

@@ -54,7 +54,8 @@ def _addresses(spec: Spec) -> tuple[str, ...]:
     """Return the floating address. A site without one is visited at its edge hosts."""
     if spec.entry.vip:
         return (spec.entry.vip,)
-    return tuple(spec.host(name).address for name in spec.hosts_of("edge") if spec.sites)
+    edges = map(spec.host, spec.hosts_of("edge") if spec.sites else ())
+    return tuple(host.public if spec.wireguard else host.address for host in edges)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,213 @@
+"""WireGuard: its rules, the choice among a peer's keys, and how public keys travel between hosts."""
+
+import asyncio
+import base64
+import json
+import os
+from dataclasses import dataclass, field, replace
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from holdfast.audit import ports
+from holdfast.components import registry
+from holdfast.components.firewall.build import rules
+from holdfast.components.wireguard.build import FOLLOWER, PROGRAM, SETTINGS
+from holdfast.components.wireguard.readings import read_tunnel
+from holdfast.components.wireguard.service import tunnel
+from holdfast.design.design import Design, make_design
+from holdfast.design.parse import parse
+from holdfast.design.site_findings import site_findings
+from holdfast.host import records
+from holdfast.model.member import Member
+from holdfast.model.probes import Output, State
+from holdfast.model.rotation import Phase
+from holdfast.model.spec import Spec
+from holdfast.model.warnings import Code
+from holdfast.runner.errors import RunError
+from machine import Data, Machine
+from test_converge import Lab
+from toys import TOYS, spec
+
+SITES = """
+name: shop
+wireguard: true
+sites: {north: {}, south: {standby: true}}
+hosts: {a: 203.0.113.2, b: 203.0.113.3, c: 203.0.113.4, z: {public: 198.51.100.9, site: south}}
+layers: {database: {}}
+"""
+SWITCH = "step:use the new key"
+
+
+@cache
+def sites() -> Design:
+    return make_design(parse(SITES, "f", lambda *_: "0" * 64))
+
+
+def test_only_the_tunnel_is_open_to_the_public_addresses_of_hosts() -> None:
+    table = rules(sites().contexts[Member("firewall", "z")]).splitlines()
+    assert [line.split()[:6] for line in table if "203.0.113." in line] == [
+        ["ip", "saddr", f"203.0.113.{number}", "udp", "dport", "51820"] for number in (2, 3, 4)
+    ]
+    assert "they connect to each other at 51820/udp" in [each.what for each in site_findings(sites())]
+
+
+def test_an_audit_tries_public_addresses_and_expects_there_what_everybody_gets() -> None:
+    design, a = sites(), sites().spec.host("a")
+    attempts = ports.attempts(design, {"a": {22}, "b": {22}})
+    assert {address for address, _ in attempts[""]} == {host.public for host in design.spec.hosts}
+    assert {(a.address, 2379), (a.public, 2379)} <= set(attempts["b"])
+    taken = {"b": frozenset({(a.address, 2379), (a.public, 22), (a.public, 2379)})}
+    found = ports.judge(design, {}, ports.Tried(attempts, taken))
+    assert [(each.hosts, each.subject) for each in found] == [(("a",), "2379/tcp")]
+
+
+@pytest.mark.parametrize(
+    ("keys", "heard", "wanted"),
+    [
+        ("", (), {}),
+        ("old", (), {"old": "10.0.0.2/32"}),
+        ("old new", (), {"old": "10.0.0.2/32", "new": ""}),
+        ("old new", ("old",), {"old": "10.0.0.2/32", "new": ""}),
+        ("old new", ("old", "new"), {"old": "", "new": "10.0.0.2/32"}),
+    ],
+)
+def test_an_address_goes_to_a_new_key_once_that_is_heard(
+    keys: str, heard: tuple[str, ...], wanted: dict[str, str]
+) -> None:
+    own, peer = tunnel.Host("a", "10.0.0.1", "203.0.113.2", "own"), tunnel.Host("b", "10.0.0.2", "203.0.113.3", keys)
+    settings = tunnel.Settings("wg", 51820, 1340, 24, (), own, (peer,))
+    assert tunnel.allowed(settings, dict.fromkeys(heard, 1)) == wanted
+    text = tunnel.configuration(settings, "private", dict.fromkeys(heard, 1))
+    # wg refuses an empty list, and a call to a key that is not in use could cross that key's first handshake.
+    assert text.count("AllowedIPs") == text.count("PersistentKeepalive = 25") == bool(keys)
+
+
+def test_a_silent_peer_is_a_warning_only() -> None:
+    said = json.dumps({"differs": "", "handshakes": {"b": 130, "c": 181, "z": None}})
+    reading = read_tunnel(Output(0, said), port=51820)
+    assert reading.state is State.OK
+    assert reading.warnings[Code.TUNNEL_PEER_SILENT].startswith("no handshake with c, z:")
+
+
+@dataclass
+class Keyed(Machine):
+    """A machine that has the program. ``keys``: its public ones."""
+
+    keys: list[str] = field(default_factory=list)
+
+    def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
+        if PROGRAM not in argv:
+            return super().answer(argv, stdin)
+        if PROGRAM not in self.files:
+            return Output(127)
+        while len(self.keys) < {"make": 1, "make-next": 2}.get(argv[-1], 0):
+            self.keys.append(base64.b64encode(os.urandom(32)).decode())
+        return Output(0, " ".join(self.keys))
+
+    def _do(self, member: str, part: Data) -> None:
+        if part["key"] == SWITCH:
+            del self.keys[:-1]
+        super()._do(member, part)
+
+    def peers(self) -> dict[str, list[str]]:
+        """Return the keys that it knows of the others."""
+        return {each.name: each.keys.split() for each in records.parse(tunnel.Settings, self.files[SETTINGS]).peers}
+
+
+class Mesh(Lab):
+    """The toy cluster with a tunnel."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        self.toys = {**TOYS, "wireguard": registry()["wireguard"]}
+        self.keyed: dict[str, Keyed] = {}
+        for name in "abc":
+            self.rent(name)
+
+    def rent(self, name: str) -> None:
+        self.machines[name] = self.keyed[name] = Keyed(name)
+        well = {"exit_code": 0, "stdout": '{"differs": "", "handshakes": {}}', "stderr": ""}
+        self.keyed[name].probes[f"wireguard@{name}/tunnel"] = well
+
+    def assert_all_know_each_other(self, hosts: str = "abc") -> None:
+        for host in hosts:
+            assert self.keyed[host].keys
+            assert self.keyed[host].peers() == {each: self.keyed[each].keys for each in hosts if each != host}
+
+
+def meshed(hosts: str = "abc", phase: Phase = Phase.NONE) -> Spec:
+    plain = spec()
+    names = {name: number for number, name in enumerate("abcd", 1) if name in hosts}
+    own = (
+        replace(plain.hosts[0], name=name, address=f"10.213.0.{n}", public=f"203.0.113.{n}")
+        for name, n in names.items()
+    )
+    layers = {name: replace(layer, hosts=tuple(hosts)) for name, layer in plain.layers.items()}
+    return replace(plain, hosts=tuple(own), layers=layers, wireguard=True, rotation=phase)
+
+
+@pytest.fixture
+def mesh(tmp_path: Path) -> Mesh:
+    made = Mesh(tmp_path)
+    made.apply(meshed())
+    return made
+
+
+def test_a_plan_makes_no_key(tmp_path: Path) -> None:
+    mesh = Mesh(tmp_path)
+    assert not mesh.plan(meshed()).empty
+    assert not any(each.keys for each in mesh.keyed.values())
+
+
+def test_one_apply_introduces_all_hosts(mesh: Mesh) -> None:
+    mesh.assert_all_know_each_other()
+    assert mesh.plan(meshed()).empty
+
+
+def test_the_key_of_a_host_that_is_away_stays(mesh: Mesh) -> None:
+    mesh.down.add("c")
+    assert asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("c")).plan()).empty
+
+
+def test_a_replaced_host_has_a_new_key_and_nobody_the_old_one(mesh: Mesh) -> None:
+    mesh.rent("b")
+    assert {each.member.host for each in mesh.plan(meshed()).changes if each.key == f"file:{SETTINGS}"} == set("abc")
+    mesh.apply(meshed())
+    mesh.assert_all_know_each_other()
+
+
+def test_hosts_that_come_and_go_are_learnt_and_forgotten(mesh: Mesh) -> None:
+    mesh.rent("d")
+    mesh.apply(meshed("bcd"))
+    mesh.assert_all_know_each_other("bcd")
+    assert mesh.plan(meshed("bcd")).empty
+
+
+def test_a_rotation_that_is_cut_off_goes_on_one_host_at_a_time(mesh: Mesh) -> None:
+    old = {host: each.keys[0] for host, each in mesh.keyed.items()}
+    mesh.apply(meshed(phase=Phase.ACCEPT))
+    mesh.assert_all_know_each_other()
+    mesh.keyed["b"].fails_at = SWITCH
+    with pytest.raises(RunError):
+        mesh.apply(meshed(phase=Phase.SWITCH))
+    assert [len(each.keys) for each in mesh.keyed.values()] == [1, 2, 2]
+    assert all(FOLLOWER in each.running for each in mesh.keyed.values())
+    mesh.keyed["b"].fails_at = ""
+    mesh.apply(meshed(phase=Phase.SWITCH))
+    mesh.apply(meshed(phase=Phase.REVOKE))
+    mesh.assert_all_know_each_other()
+    assert not any(old[host] in each.keys or FOLLOWER in each.running for host, each in mesh.keyed.items())
+
+
+@pytest.mark.parametrize("words", ["a and b have the same key", "something else than public keys"])
+def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, words: str) -> None:
+    mesh.keyed["b"].keys = mesh.keyed["a"].keys if "same" in words else ['", "address": "10.213.0.1']
+    with pytest.raises(RunError, match=words):
+        mesh.plan(meshed())
+
+
+def test_a_running_cluster_cannot_leave_its_tunnel(mesh: Mesh) -> None:
+    with pytest.raises(RunError, match="cannot be switched off"):
+        mesh.plan(replace(meshed(), wireguard=False))
