@@ -5,12 +5,15 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.nginx.build import uploads
+from holdfast.components.firewall.build import rules
+from holdfast.components.nginx.build import routes, uploads
 from holdfast.components.nginx.spec import NginxOptions
 from holdfast.design.design import Design, make_design
+from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
+from holdfast.model.terms import HttpTerms
 
 SITE = "domains: [shop.example, news.example], "
 
@@ -84,7 +87,76 @@ def test_a_path_is_limited_with_all_below_it() -> None:
 
 def test_a_load_balancer_has_no_limit_and_its_visitors_do() -> None:
     made = design("trusted_proxies: [10.5.0.9, 2001:db8::/32]")
-    assert re.findall(r"ip saddr (\S+) accept", file(made, "/etc/nginx/holdfast/visitors.nft")) == ["10.5.0.9/32"]
+    assert re.findall(r"(\S+) saddr (\S+) accept", file(made, "/etc/nginx/holdfast/visitors.nft")) == [
+        ("ip", "10.5.0.9/32"),
+        ("ip6", "2001:db8::/32"),
+    ]
     text = file(made, "/etc/nginx/nginx.conf")
     own = text[text.index("geo $one_client") : text.index("map $one_client")]
     assert re.findall(r"(\S+) 0;", own) == ["10.5.0.9/32", "2001:db8::/32"]
+
+
+def test_the_proxy_protocol_has_ports_of_its_own_for_trusted_proxies_only() -> None:
+    made = design("proxy_protocol: true, trusted_proxies: [10.5.0.9, 2001:db8::/32]", SITE)
+    text = file(made, "/etc/nginx/nginx.conf")
+    assert set(re.findall(r"listen (\d+) .*proxy_protocol", text)) == {"7443", "7080"}
+    assert "listen 443 ssl default_server" in text
+    opened = re.findall(r"(\S.*) tcp dport 7443", rules(made.contexts[Member("firewall", "a")]))
+    assert opened == ["ip saddr 10.5.0.9/32", "ip6 saddr 2001:db8::/32"]
+
+
+def test_behind_a_tcp_balancer_no_header_of_a_visitor_is_believed() -> None:
+    text = conf("proxy_protocol: true, trusted_proxies: [10.5.0.9]")
+    assert re.findall(r"real_ip_header (\S+);", text) == ["proxy_protocol"]
+    assert "10.5.0.9" not in text[text.index("geo $realip_remote_addr") : text.index("map $trusted")]
+
+
+def test_every_public_port_has_ipv6_in_a_file_that_a_kernel_without_it_never_reads() -> None:
+    made = design("proxy_protocol: true, trusted_proxies: [10.5.0.9]", SITE)
+    text = file(made, "/etc/nginx/nginx.conf")
+    included = re.findall(r"include /proc/sys/net/ipv\[6\](?:/\.\.){4}(\S+);", text)
+    ports = [re.findall(r"listen \[::\]:(\d+)", file(made, each)) for each in included]
+    assert ports == [["443", "7443", "80", "7080"], ["443", "7443"]]
+    assert "[::]" not in text
+
+
+@pytest.mark.parametrize(
+    ("asked", "application"),
+    [
+        ("x.example.org/", "app"),
+        ("x.example.org/wiki/a", "wiki"),
+        ("shop.example.org/wiki/a", "shop"),
+        ("example.org/", ""),
+        ("a.b.example.org/", ""),
+        ("x.example.org.evil.example/", ""),
+        ("evil/x.example.org/", ""),
+    ],
+)
+def test_a_wildcard_stands_for_one_label_and_an_exact_name_comes_first(asked: str, application: str) -> None:
+    more = "source: web, command: x}\n  shop: {kind: app, domains: [shop.example.org], source: web, command: x}\n"
+    made = design(
+        site=f"domains: ['*.example.org'], {more}  wiki: {{kind: app, domains: ['*.example.org'], path: /wiki, "
+    )
+    found = routes(made.contexts[Member("nginx", "a")])
+    assert next((name for pattern, name in found if re.search(pattern, asked)), "") == application
+
+
+@pytest.mark.parametrize(("domains", "host"), [("", "any.example.org"), (", example.org", "example.org")])
+def test_no_health_check_asks_for_a_star(domains: str, host: str) -> None:
+    context = design(site=f"domains: ['*.example.org'{domains}], ").contexts[Member("nginx", "a")]
+    assert context.bound(HttpTerms)[0].offer.terms.health_host == host
+
+
+@pytest.mark.parametrize(
+    ("edge", "said"),
+    [
+        ("acme: o@example.org", "signs *.example.org only after a proof in DNS"),
+        ("acme_dns: {command: x}", "acme_dns is given without acme"),
+        ("acme: o@example.org, acme_dns: {}", "must have either server or command"),
+        ("acme: o@example.org, acme_dns: {server: 10.5.0.9}", "must have a key for server"),
+        ("proxy_protocol: true", "from trusted proxies only"),
+    ],
+)
+def test_what_cannot_work_is_refused(edge: str, said: str) -> None:
+    with pytest.raises(SpecError, match=re.escape(said)):
+        design(edge, "domains: ['*.example.org'], ")

@@ -213,13 +213,18 @@ def test_the_users_own_certificate_takes_the_place_of_the_clusters() -> None:
     assert "pki/edge" not in {each.name for each in made.certificates()}
 
 
-@pytest.mark.parametrize(("options", "days"), [("", 25), (", certificate: tls/shop.pem, key: tls/shop.key", 30)])
-def test_a_certificate_is_warned_of_in_time_and_no_gate_waits_for_that(options: str, days: int) -> None:
+@pytest.mark.parametrize(
+    ("options", "lifetime", "days"),
+    [("", 90, 25), (", acme: ops@example.org", 45, 13), (", certificate: tls/shop.pem, key: tls/shop.key", 45, 30)],
+)
+def test_a_certificate_is_warned_of_in_time_and_no_gate_waits_for_that(
+    options: str, lifetime: int, days: int
+) -> None:
     made = design(edge(options), APP)
     (probe,) = made.components["nginx"].probes(made.contexts[Member("nginx", "a")])
     counters = "Active connections: 1 \nserver accepts handled requests\n 1 1 1 \n"
     end = datetime(2027, 3, 18, 5, 6, 26, tzinfo=UTC)
-    shown = f"Expire date:{end:%b %d %T %Y} GMT\n"
+    shown = f"Start date:{end - timedelta(days=lifetime):%b %d %T %Y} GMT\nExpire date:{end:%b %d %T %Y} GMT\n"
     found = [
         probe.read(Output(0, f"{counters}Date:{end - timedelta(days=left):%a, %d %b %Y %T} GMT\n{shown}"))
         for left in (days, days - 1)

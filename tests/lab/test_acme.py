@@ -1,91 +1,119 @@
-"""Public certificates for several edges behind one address, from an authority that asks over HTTP."""
+"""One public certificate for three edge hosts behind one address, from an authority on this computer."""
 
-import json
-import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from holdfast.lab.plan import gateway
+from holdfast.lab.computer import attempt, run
+from lab.acme import Authority, authority, name_server
 from lab.cluster import LabCluster
-from lab.listeners import self_signed
+from lab.edges import APP, NAME, machines, seconds_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
-NAME, OTHER = "shop.example.org", "www.example.org"
-PUBLIC = "/etc/holdfast/public/edge.crt"
-TRUSTED = "/usr/local/share/ca-certificates/trial.crt"
-PORTS = (14000, 15000)
-# It has a file of its own with names, which nobody else on this computer sees.
-ALONE = 'mount --bind "$1" /etc/hosts; exec env PEBBLE_VA_NOSLEEP=1 pebble -config "$2"'
-
-
-@contextmanager
-def authority(address: str, hosts: str, folder: Path) -> Iterator[Path]:
-    """Run Let's Encrypt's test server while the block runs; yields the file of its own certificate."""
-    certificate, key = self_signed(address, folder)
-    first, second = (f"{address}:{port}" for port in PORTS)
-    files = {"certificate": str(certificate), "privateKey": str(key)}
-    # Too short for a month to be left: each look finds a reason to renew.
-    ways = {"httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": 10 * 86400}
-    settings = {"listenAddress": first, "managementListenAddress": second, **files, **ways}
-    (folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
-    (folder / "hosts").write_text(hosts)
-    words = ("sh", "-c", ALONE, "sh", str(folder / "hosts"), str(folder / "pebble.json"))
-    nowhere = subprocess.DEVNULL
-    with subprocess.Popen(("unshare", "--mount", *words), stdout=nowhere, stderr=nowhere) as run:
-        try:
-            yield certificate
-        finally:
-            run.kill()
+NETWORK = "10.90.45"
+HERE, VIP = f"{NETWORK}.1", f"{NETWORK}.100"
+SPEC = f"""
+name: public
+hosts: {{a: {NETWORK}.11, b: {NETWORK}.12, c: {NETWORK}.13}}
+layers:
+  edge: {{vip: {VIP}, acme: ops@example.org, acme_server: 'https://{HERE}:14000/dir'}}
+  app: {APP}
+"""
+SHORT_S = 360
 
 
-def root_of(address: str, certificate: Path, file: Path) -> Path:
-    """Get the certificate by which browsers would know those of the authority."""
-    url = f"https://{address}:{PORTS[1]}/roots/0"
-    for _ in range(50):
-        with suppress(subprocess.CalledProcessError):
-            argv = ("curl", "--silent", "--fail", "--cacert", str(certificate), url)
-            file.write_bytes(subprocess.run(argv, capture_output=True, check=True).stdout)
-            return file
-        time.sleep(0.1)
-    raise AssertionError("the authority does not answer")
+@pytest.fixture(scope="module")
+def edges(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    folder = tmp_path_factory.mktemp("public")
+    (folder / "dns.key").write_text(run(["tsig-keygen", "holdfast"]))
+    with machines(folder, SPEC) as made, name_server(HERE, folder, "zonesub TXT", f"shop A {VIP}\n"):
+        made.holdfast("apply", "-y", timeout_s=400)
+        yield made
 
 
-def test_browsers_know_the_certificate_of_every_edge(cluster: LabCluster, tmp_path: Path) -> None:
-    address, names = gateway(cluster.lab.plan), f"{cluster.vip} {NAME} {OTHER}\n"
-    with authority(address, names, tmp_path) as certificate:
-        root = root_of(address, certificate, tmp_path / "root.pem")
-        acme = f"acme: ops@example.org, acme_server: 'https://{address}:{PORTS[0]}/dir'"
-        cluster.edit(f"vip: {cluster.vip}", f"vip: {cluster.vip}, {acme}")
-        cluster.edit("  app: {", f"  app: {{domains: [{NAME}, {OTHER}], ")
-        cluster.holdfast("apply", "-y")
-        assert "DNS knows none of the domains" in str(cluster.data("status"))
-        try:
-            for host in cluster.hosts:
-                cluster.inside(host, "tee", TRUSTED, stdin=certificate.read_text())
-                cluster.inside(host, "update-ca-certificates")
-                cluster.inside(host, "tee", "-a", "/etc/hosts", stdin=names)
-            seen = set[str]()
-            for _ in ("first", "renewed"):
-                for host in cluster.hosts:
-                    cluster.inside(host, "systemctl", "start", "edge-acme")
-                for edge in cluster.design.spec.hosts:
-                    where = ("--cacert", str(root), "--resolve", f"{NAME}:443:{edge.address}")
-                    shown = ("--write-out", "%{certs}", "--output", "/dev/null")
-                    argv = ("curl", "--silent", "--fail", *where, *shown, f"https://{NAME}/healthz")
-                    seen.add(subprocess.run(argv, check=True, capture_output=True, text=True).stdout)
-            assert len(seen) == 2 * len(cluster.hosts)
-            # DNS stumbles, and the certificate is due: it keeps both names.
-            cluster.inside("b", "sed", "-i", f"s/ {OTHER}//", "/etc/hosts")
-            cluster.inside("b", "systemctl", "start", "edge-acme")
-            assert f"DNS:{OTHER}" in cluster.inside("b", "openssl", "x509", "-noout", "-text", "-in", PUBLIC)
-        finally:
-            for host in cluster.hosts:
-                cluster.inside(host, "rm", TRUSTED)
-                cluster.inside(host, "update-ca-certificates")
-    cluster.file.write_text(cluster.spec)
-    cluster.holdfast("apply", "-y")
+@pytest.fixture(scope="module")
+def pebble(edges: LabCluster) -> Iterator[Authority]:
+    with authority(HERE, edges.folder) as made:
+        made.introduce(edges)
+        yield made
+
+
+def shown(edges: LabCluster, signer: Authority, host: str, name: str = NAME) -> str:
+    """Return the certificate with which a host serves a name; "" if a browser would refuse it."""
+    where = ("--cacert", str(signer.root), "--resolve", f"{name}:443:{edges.design.spec.host(host).address}")
+    words = ("--max-time", "5", "--write-out", "%{certs}", "--output", "/dev/null", f"https://{name}/")
+    done = attempt(("curl", "-fsS", "--noproxy", "*", *where, *words))
+    return "" if done.returncode else done.stdout
+
+
+def agreed(edges: LabCluster, signer: Authority, hosts: str, name: str = NAME, not_this: str = "") -> str:
+    """Wait until some hosts show one and the same certificate, and return it."""
+
+    def agree() -> bool:
+        found = {shown(edges, signer, host, name) for host in hosts}
+        return len(found) == 1 and not found & {"", not_this}
+
+    seconds_until(agree, within_s=240)
+    return shown(edges, signer, hosts[0], name)
+
+
+def begin_rounds(edges: LabCluster, hosts: str) -> None:
+    for host in hosts:
+        edges.inside(host, "systemctl", "start", "--no-block", "edge-acme")
+
+
+def finish_rounds(edges: LabCluster, hosts: str) -> None:
+    for host in hosts:
+        edges.inside(host, "systemctl", "start", "edge-acme", timeout_s=240)
+
+
+def test_hosts_that_begin_together_order_one_certificate(edges: LabCluster, pebble: Authority) -> None:
+    finish_rounds(edges, "abc")
+    assert "DNS knows none of the domains" in str(edges.status())
+    for host in edges.hosts:
+        edges.inside(host, "tee", "-a", "/etc/hosts", stdin=f"{VIP} {NAME}\n")
+    begin_rounds(edges, "cba")
+    agreed(edges, pebble, "abc")
+    finish_rounds(edges, "abc")
+    assert pebble.issued == 1
+    status = str(edges.healthy())
+    assert "do not trust" not in status
+    assert "expires in" not in status
+    assert edges.let_in("a", 7904) == {"acme"}
+
+
+def test_a_replaced_host_has_it_when_it_starts(edges: LabCluster, pebble: Authority) -> None:
+    before = agreed(edges, pebble, "abc")
+    edges.replace("c")
+    assert (shown(edges, pebble, "c"), pebble.issued) == (before, 1)
+
+
+def test_a_wildcard_is_proved_by_dns(edges: LabCluster, pebble: Authority) -> None:
+    pebble.introduce(edges)
+    edges.edit("acme: ops@example.org", f"acme: ops@example.org, acme_dns: {{server: {HERE}, key: dns.key}}")
+    edges.edit(f"[{NAME}]", f"[{NAME}, example.org, '*.example.org']")
+    edges.holdfast("apply", "-y", timeout_s=400)
+    assert agreed(edges, pebble, "abc", "customer.example.org") == agreed(edges, pebble, "abc", "example.org")
+    finish_rounds(edges, "abc")
+    assert pebble.issued == 2
+    assert not run(["dig", "+short", f"@{HERE}", "_acme-challenge.example.org", "TXT"]).strip()
+
+
+def test_it_is_renewed_while_a_host_is_dead_which_gets_it_on_its_return(edges: LabCluster, tmp_path: Path) -> None:
+    with authority(HERE, tmp_path, port=14001, lifetime_s=SHORT_S) as hasty:
+        hasty.introduce(edges)
+        edges.edit(f"https://{HERE}:14000/dir", hasty.directory)
+        edges.holdfast("apply", "-y", timeout_s=400)
+        first = agreed(edges, hasty, "abc")
+        edges.power("off", "a")
+        finish_rounds(edges, "b")
+        assert hasty.issued == 1
+        # Only the calendar makes it due.
+        time.sleep(SHORT_S * 2 / 3)
+        begin_rounds(edges, "bc")
+        renewed = agreed(edges, hasty, "bc", not_this=first)
+        edges.power("on", "a")
+        assert (agreed(edges, hasty, "abc"), hasty.issued) == (renewed, 2)

@@ -1,19 +1,17 @@
 """Customers reach the site in charge: through the other site's edge, and by DNS. This computer is the name server."""
 
 import json
-import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from holdfast.components.nginx.relay import PORT
 from holdfast.lab import partitions
-from holdfast.lab.computer import environment, run
+from holdfast.lab.computer import run
+from lab.acme import authority, name_server
 from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until, visit
-from lab.test_acme import PORTS, TRUSTED, authority, root_of
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
@@ -26,32 +24,13 @@ layers:
   edge: {{plain_http: serve, announce: {{dns: {HERE}, key: dns.key}}}}
   app: {APP}
 """
-NAMED = f"""
-include "dns.key";
-controls {{}};
-options {{ listen-on {{ {HERE}; }}; listen-on-v6 {{ none; }}; recursion no; dnssec-validation no;
-          pid-file none; session-keyfile none; }};
-zone "example.org" {{ type primary; file "zone"; update-policy {{ grant holdfast name {NAME}. A; }}; }};
-"""
-ZONE = f"$TTL 30\n@ SOA ns ops 1 60 60 600 30\n@ NS ns\nns A {HERE}\n"
-
-
-@contextmanager
-def name_server(folder: Path) -> Iterator[None]:
-    (folder / "named.conf").write_text(NAMED)
-    (folder / "zone").write_text(ZONE)
-    with subprocess.Popen(("named", "-f", "-c", "named.conf"), cwd=folder, env=environment()) as server:
-        try:
-            yield
-        finally:
-            server.kill()
 
 
 @pytest.fixture(scope="module")
 def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     folder = tmp_path_factory.mktemp("follow")
     (folder / "dns.key").write_text(run(["tsig-keygen", "holdfast"]))
-    with machines(folder, SPEC) as made, name_server(folder):
+    with machines(folder, SPEC) as made, name_server(HERE, folder, f"name {NAME}. A"):
         made.holdfast("apply", "-y", timeout_s=400)
         made.healthy()
         yield made
@@ -109,15 +88,15 @@ def test_the_dry_run_changes_nothing_and_finds_a_wrong_key(sites: LabCluster) ->
     assert "dry run failed" in str(sites.status())
 
 
-def test_the_site_that_no_name_leads_to_gets_a_public_certificate(sites: LabCluster, tmp_path: Path) -> None:
-    names = f"{in_dns()} {NAME}\n"
-    with authority(HERE, names, tmp_path) as certificate:
-        root = root_of(HERE, certificate, tmp_path / "root.pem")
-        sites.edit("plain_http: serve", f"acme: ops@example.org, acme_server: 'https://{HERE}:{PORTS[0]}/dir'")
+def test_the_site_that_no_name_leads_to_orders_the_certificate_for_both(sites: LabCluster, tmp_path: Path) -> None:
+    standby = "z" if in_dns() == NORTH else "a"
+    with authority(HERE, tmp_path) as pebble:
+        sites.edit("plain_http: serve", f"acme: ops@example.org, acme_server: '{pebble.directory}'")
         sites.holdfast("apply", "-y")
-        for host, address in (("a", NORTH), ("z", SOUTH)):
-            sites.inside(host, "tee", TRUSTED, stdin=certificate.read_text())
-            sites.inside(host, "update-ca-certificates")
-            sites.inside(host, "tee", "-a", "/etc/hosts", stdin=names)
-            sites.inside(host, "systemctl", "start", "edge-acme")
-            assert "server" in visit(sites, address, "--cacert", str(root))
+        pebble.introduce(sites)
+        # Only this host finds the name, so only it can order.
+        sites.inside(standby, "tee", "-a", "/etc/hosts", stdin=f"{in_dns()} {NAME}\n")
+        sites.inside(standby, "systemctl", "restart", "edge-acme", timeout_s=180)
+        trust = ("--cacert", str(pebble.root))
+        seconds_until(lambda: all("server" in visit(sites, each, *trust) for each in (NORTH, SOUTH)))
+        assert pebble.issued == 1

@@ -13,6 +13,7 @@ from cryptography import x509
 
 from holdfast.audit.result import AuditFinding, Check, Severity, Unknown
 from holdfast.design.design import Design
+from holdfast.model.domains import visited
 from holdfast.model.terms import EntryTerms
 
 NAME = "TLS"
@@ -50,7 +51,7 @@ class Handshake:
 
 def endpoints(design: Design) -> tuple[Endpoint, ...]:
     """Return every endpoint that is open to everybody, by each name of an application."""
-    names = design.spec.domains or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
+    names = visited(design.spec.domains) or ((design.spec.entry.vip,) if design.spec.entry.vip else ())
     found = {
         (member.host, offer.port)
         for member, declared in design.declarations.items()

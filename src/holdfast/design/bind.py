@@ -136,6 +136,8 @@ def _public_flows(spec: Spec, declarations: Declarations) -> Iterable[Flow]:
         for offer in declaration.offers:
             if offer.public:
                 yield Flow("", member.host, "tcp", offer.port, f"everybody: {offer.kind} of {member.component}")
+        for each in declaration.admissions:
+            yield Flow("", member.host, "tcp", each.port, each.reason, networks=each.networks)
 
 
 def _bound_flows(bindings: Iterable[Binding[Terms]]) -> Iterable[Flow]:

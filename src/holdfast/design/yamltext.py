@@ -368,7 +368,9 @@ class _Builder:
     def _alias(self, event: AliasEvent, at: Mark) -> Node:
         found = self._anchors.get(event.anchor)
         if found is None:
-            raise _Stop(at, f"the alias {shown('*' + event.anchor)} has no finished anchor before it")
+            written = shown(f"*{event.anchor}")
+            hint = f"a wildcard needs quotes: write {written}" if event.anchor.startswith(".") else ""
+            raise _Stop(at, f"the alias {written} has no finished anchor before it", hint)
         self._count(at, found.size)
         return replace(found, at=at)
 

@@ -84,6 +84,15 @@ class Peer:
 
 
 @dataclass(frozen=True, slots=True)
+class Admission:
+    """A TCP port that is open to some ``networks`` outside the cluster, and to nobody else."""
+
+    port: int
+    networks: tuple[str, ...]
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
 class Declaration:
     """What a member offers and needs, how it talks to its peers, and the further TCP ``ports`` it listens on.
 
@@ -101,12 +110,14 @@ class Declaration:
     user: str = ""
     untrusted: tuple[UntrustedUser, ...] = ()
     identities: tuple[str, ...] = ()
+    admissions: tuple[Admission, ...] = ()
 
     @property
     def listens(self) -> frozenset[int]:
         """All TCP ports that the member takes on its host."""
         peers = (peer.port for peer in self.peers if peer.protocol == "tcp")
-        return frozenset((*self.ports, *peers, *(offer.port for offer in self.offers)))
+        admitted = (each.port for each in self.admissions)
+        return frozenset((*self.ports, *peers, *admitted, *(offer.port for offer in self.offers)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +142,10 @@ def bound(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tuple[Binding[T
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """An allowed connection: ``source`` is a host's name, or "" for everybody. All after the reason: see `Peer`."""
+    """An allowed connection: ``source`` is a host's name, or "" for everybody in ``networks`` (none: anywhere).
+
+    For the rest, see `Peer`.
+    """
 
     source: str
     target: str
@@ -142,6 +156,7 @@ class Flow:
     sender: str = ""
     transient: bool = False
     outside: bool = False
+    networks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,13 +134,13 @@ def domain(value: str) -> str:
 
 
 def site(value: str) -> str:
-    """Return a DNS name under which visitors find an application, in small letters: case tells no names apart."""
-    if re.fullmatch(DOMAIN, value):
+    """Return a DNS name or wildcard under which visitors find an application, in small letters."""
+    if re.fullmatch(rf"(?=.{{1,253}}$)(\*\.(?=.*\.))?{DOMAIN}", value):
         return value.lower()
     if value == "_":
         raise WordError("must be a DNS name that visitors use, not '_'", "leave domains out to answer to any name")
-    if value.startswith("*."):
-        hint = "write every name by itself"
+    if "*" in value:
+        hint = "a wildcard looks like *.example.org"
     else:
         hint = "write each name as an item of its own" if re.search("[ ,]", value.strip()) else _domain(value)
     raise WordError(f"must be a DNS name such as shop.example.org, not {shown(value)}", hint)
@@ -277,7 +277,7 @@ Duration = Annotated[str, matching(r"[1-9][0-9]{0,4}(s|min|h)", "a time such as 
 Interface = Annotated[str, AfterValidator(interface), _form(INTERFACE)]
 PackageName = Annotated[str, AfterValidator(package), _form(PACKAGE)]
 Domain = Annotated[str, AfterValidator(domain), Field(json_schema_extra={"format": "hostname"})]
-SiteName = Annotated[str, AfterValidator(site), Field(json_schema_extra={"format": "hostname"})]
+SiteName = Annotated[str, AfterValidator(site)]
 UrlPath = Annotated[str, AfterValidator(url_path), _form(URL_PATH)]
 BodySize = Annotated[str, PlainValidator(size("16m", ("k", "m", "g"), none="0")), size_form("k", "m", "g")]
 SubFolder = Annotated[str, AfterValidator(sub_folder)]

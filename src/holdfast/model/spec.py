@@ -9,6 +9,7 @@ from zlib import crc32
 
 from pydantic import Field
 
+from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
 from holdfast.model.fields import Address, BodySize, Interface, Section, SiteName, SubFolder
 from holdfast.model.grouping import grouped
@@ -63,11 +64,16 @@ class EntryOptions(Options):
     acme: str = Field(
         default="",
         pattern=r"^([^@\s]+@[^@\s]+)?$",
-        description="Your mail address. With it, certificates for all domains come from Let's Encrypt and renew "
-        "themselves; you agree to its terms.",
+        description="Your mail address. With it, one certificate for all domains comes from Let's Encrypt and "
+        "renews itself; you agree to its terms.",
     )
     acme_server: str = Field(
         default="", pattern=r"^(https://\S+)?$", description="Another authority: the address of its ACME directory."
+    )
+    acme_dns: AcmeDns | None = Field(
+        default=None,
+        description="Proves the domains by DNS instead of port 80, as wildcards require: `{server, key}` for a name "
+        "server that takes updates, `{command, packages, key}` for a provider's API.",
     )
     max_body_size: BodySize = Field(
         default="64m",
@@ -95,8 +101,8 @@ class SiteOptions(Options):
 
     domains: tuple[SiteName, ...] = Field(
         default=(),
-        description="The application's DNS names; other names get a 404. A single application may omit this to "
-        "answer to any name.",
+        description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. A "
+        "single application may omit this to answer to any name.",
     )
     files: tuple[SubFolder, ...] = Field(
         default=(),

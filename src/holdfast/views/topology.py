@@ -111,7 +111,8 @@ def _flow_line(design: Design, reason: str, flows: Iterable[Flow]) -> tuple[str,
     ports = ", ".join(map(str, sorted({flow.port for flow in found})))
     sources = {flow.source for flow in found}
     targets = hosts_in_words((flow.target for flow in found), every)
-    way = f"{'anywhere' if '' in sources else hosts_in_words(sources, every)} ──▶ {targets}"
+    outside = ", ".join(found[0].networks) or "anywhere"
+    way = f"{outside if '' in sources else hosts_in_words(sources, every)} ──▶ {targets}"
     return f"{found[0].protocol} {ports}", reason, way
 
 

@@ -4,6 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from holdfast.model.domains import visited
 from holdfast.model.fields import (
     Command,
     Duration,
@@ -229,7 +230,8 @@ def ids_of(layer: Layer) -> tuple[int, int]:
 
 def asked_as(spec: Spec, layer: Layer, host: Host) -> str:
     """Return the ``Host`` of a health check: that of a visitor, as far as the file tells. Some refuse others."""
-    return next(iter(AppOptions.of(layer).domains), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
+    names = visited(AppOptions.of(layer).domains)
+    return next(iter(names), "") or spec.entry.visited_as or f"{host.address}:{port_of(layer)}"
 
 
 def shards(spec: Spec, site: Layer) -> dict[str, str]:

@@ -1,10 +1,15 @@
-"""What gets certificates on one edge host, and renews them without anybody."""
+"""What keeps the cluster's one public certificate on an edge host, without anybody."""
 
-from holdfast.model.component import Context, Declaration, Need, Offer
-from holdfast.model.parts import Directory, File, Package, Part, Step, Unit, literal
+import json
+from collections.abc import Iterator
+
+from holdfast.model.acme import AcmeDns
+from holdfast.model.component import Context, Declaration, Need, Offer, Peer
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, literal, running_unit, value
+from holdfast.model.programs import LIBRARY, launcher, package, shared
 from holdfast.model.quoting import sh
 from holdfast.model.spec import EntryOptions, Host, Layer, Spec
-from holdfast.model.templates import program, render
+from holdfast.model.templates import render
 from holdfast.model.terms import EntryTerms, PublicCertificateTerms
 
 # Where the certificate is that visitors see; until there is one it leads to that of the cluster's own CA.
@@ -13,55 +18,102 @@ CERTIFICATE, KEY = f"{FOLDER}/edge.crt", f"{FOLDER}/edge.key"
 STATE = "/var/lib/dehydrated"
 CHALLENGES, FAILURE = f"{STATE}/challenges", f"{STATE}/failure"
 CONFIG = "/etc/dehydrated/holdfast.sh"
-RENEW = "/usr/local/lib/holdfast/edge-acme"
-CHOOSE = f"{RENEW}-names.py"
-SERVICE, TIMER = "edge-acme.service", "edge-acme.timer"
-# Nothing listens there: the edge itself answers the authority.
-PORT = 7904
+OWN = "/etc/holdfast/acme"
+SETTINGS, DNS_KEY = f"{OWN}/settings.json", f"{OWN}/dns.key"
+NAME, PACKAGE = "edge-acme", "acme_tool"
+PROGRAM, HOOK = f"{LIBRARY}/{NAME}", f"{LIBRARY}/{NAME}-hook"
+SERVICE, TIMER = f"{NAME}.service", f"{NAME}.timer"
+PURPOSE, PORT = "acme", 7904
+SECRET = "edge/acme-dns"  # noqa: S105
 
 
 def place(_spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return every edge host when the file has a mail address for the authority: each gets its own certificate."""
+    """Return every edge host when the file has a mail address for the authority: any of them may have to order."""
     return layer.hosts if EntryOptions.of(layer).acme else ()
 
 
 def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
-    """Offers the edge on its host a certificate, and the directory with answers to the authority."""
+    """Offers the edge on its host the certificate, which it shares with the edge hosts of both sites."""
     terms = PublicCertificateTerms(certificate=CERTIFICATE, key=KEY, challenges=CHALLENGES)
     entry = Need("entry", scope="here", first=False, flow=False)
-    return Declaration((Offer(terms, PORT),), (entry,))
+    sharing = Peer(PORT, "the public certificate", between_sites=True)
+    return Declaration((Offer(terms, PORT),), (entry,), (sharing,), identities=(PURPOSE,))
 
 
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = EntryOptions.of(context.layer)
-    terms = context.bound(EntryTerms)[0].offer.terms
-    config = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
-    renew = render(
-        __package__,
-        "renew.sh.j2",
-        config=CONFIG,
-        state=STATE,
-        failure=FAILURE,
-        folder=FOLDER,
-        certificate=CERTIFICATE,
-        key=KEY,
-        unit=terms.unit,
-        own_certificate=terms.certificate,
-        own_key=terms.key,
-        names=context.spec.domains,
-        choose=CHOOSE,
-    )
+    text = literal(json.dumps(settings(context), indent=1) + "\n")
+    is_there = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
-        Package("dehydrated"),
-        Package("python3"),
-        Directory("/etc/dehydrated"),
-        Directory("/usr/local/lib/holdfast"),
-        File(CONFIG, render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, **config)),
-        File(RENEW, renew, mode=0o755),
-        File(CHOOSE, program(__package__, "names")),
-        File(f"/etc/systemd/system/{SERVICE}", render(__package__, "acme.service.j2", program=RENEW)),
-        File(f"/etc/systemd/system/{TIMER}", render(__package__, "acme.timer.j2")),
-        Step("a certificate to begin with", (RENEW, "begin"), ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)),
-        Unit(TIMER),
+        *map(Package, ("dehydrated", "openssl", "python3")),
+        *map(Directory, ("/etc/dehydrated", STATE, CHALLENGES, FOLDER)),
+        Directory(OWN, mode=0o700),
+        *_identity(context.host),
+        *package(__package__, PACKAGE),
+        *shared("holdfast.model.domains"),
+        launcher(NAME, f"{PACKAGE} {SETTINGS} "),
+        *(_dns(options.acme_dns) if options.acme_dns else ()),
+        File(CONFIG, _config(options)),
+        _tried(SETTINGS, text),
+        Step("a certificate to begin with", (PROGRAM, "begin"), is_there, timeout_s=180.0),
+        *_units(context.host),
     )
+
+
+def settings(context: Context) -> dict[str, object]:
+    """Return the fields of the program's `Settings`."""
+    spec, options = context.spec, EntryOptions.of(context.layer)
+    edge, dns = context.bound(EntryTerms)[0].offer.terms, options.acme_dns
+    hosts = (*context.peers, *map(spec.host, spec.other.hosts_of("edge") if spec.other else ()))
+    return {
+        "host": context.host.name,
+        "peers": {host.name: host.address for host in hosts if host != context.host},
+        "port": PORT,
+        "tls": OWN,
+        "names": spec.domains,
+        "authority": options.acme_server,
+        "config": CONFIG,
+        "state": STATE,
+        "edge": {
+            "unit": edge.unit,
+            "certificate": CERTIFICATE,
+            "key": KEY,
+            "own_certificate": edge.certificate,
+            "own_key": edge.key,
+        },
+        "dns": dns and {"server": dns.server or "", "command": dns.command or "", "key": DNS_KEY},
+    }
+
+
+def _config(options: EntryOptions) -> str:
+    words = {"mail": literal(sh(options.acme)), "server": literal(sh(options.acme_server or "letsencrypt"))}
+    hook = HOOK if options.acme_dns else ""
+    return render(__package__, "config.sh.j2", state=STATE, challenges=CHALLENGES, hook=hook, **words)
+
+
+def _identity(host: Host) -> Iterator[Part]:
+    yield File(f"{OWN}/ca.crt", value(f"pki/ca/{PURPOSE}.crt"))
+    yield File(f"{OWN}/host.crt", value(f"pki/{PURPOSE}/{host.name}.crt"))
+    yield File.private(f"{OWN}/host.key", value(f"pki/{PURPOSE}/{host.name}.key"), "root")
+
+
+def _dns(dns: AcmeDns) -> Iterator[Part]:
+    yield from map(Package, dict.fromkeys(("bind9-dnsutils", *dns.packages)))
+    if dns.key:
+        yield Secret(SECRET, file=dns.key)
+    yield _tried(DNS_KEY, value(SECRET) if dns.key else "", sensitive=True)
+    yield launcher(f"{NAME}-hook", f"{PACKAGE} {SETTINGS} hook ")
+
+
+def _tried(path: str, content: str, sensitive: bool = False) -> File:
+    """Return a file whose change is followed by a round."""
+    return File(path, content, mode=0o600, unit=TIMER, effect=Effect.RESTART, sensitive=sensitive)
+
+
+def _units(host: Host) -> Iterator[Part]:
+    for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
+        yield File(f"/etc/systemd/system/{unit}", render(__package__, template, program=PROGRAM))
+    socket = render(__package__, "peers.socket.j2", address=host.address, port=PORT)
+    yield from running_unit(f"{NAME}-peers.socket", socket)
+    yield from running_unit(TIMER, render(__package__, "acme.timer.j2"))

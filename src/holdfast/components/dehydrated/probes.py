@@ -5,7 +5,8 @@ from holdfast.components.dehydrated.readings import read_public
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
-_ASK = f"test -L {CERTIFICATE} && echo own; cat {FAILURE} 2>/dev/null; true"
+# A link to a file beside it leads to the public one.
+_ASK = f"readlink {CERTIFICATE} | grep -q / && echo own; cat {FAILURE} 2>/dev/null; true"
 
 
 def probes(_context: Context) -> tuple[Probe, ...]:

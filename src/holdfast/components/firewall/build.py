@@ -68,7 +68,7 @@ def rules(context: Context) -> str:
         members=[host.address for host in context.spec.hosts],
         tunnel=TUNNEL,
         tunnelled=[str(each.network) for each in context.spec.sites or (context.spec,) if context.spec.wireguard],
-        flows=[rule(context.spec, flow) for flow in incoming],
+        flows=[each for flow in incoming for each in rules_of(context.spec, flow)],
     )
 
 
@@ -117,6 +117,12 @@ def rule(spec: Spec, flow: Flow) -> str:
     source = f"ip saddr {host.public if flow.outside else host.address} " if host else ""
     traffic = "ip protocol 112" if flow.protocol == "vrrp" else f"{flow.protocol} dport {flow.port}"
     return f'{source}{traffic} accept comment "{comment(flow.reason)}"'
+
+
+def rules_of(spec: Spec, flow: Flow) -> tuple[str, ...]:
+    """Return the rules of a flow: one for each network that it is limited to, or just one."""
+    sources = [f"{'ip6' if ':' in each else 'ip'} saddr {each} " for each in flow.networks] or [""]
+    return tuple(source + rule(spec, flow) for source in sources)
 
 
 def comment(reason: str) -> str:

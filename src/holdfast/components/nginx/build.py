@@ -3,9 +3,12 @@
 import re
 from dataclasses import asdict
 
+from holdfast.components.nginx import listeners
+from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, names_of
 from holdfast.model.component import Context, Declaration, Drain, Need, Offer
+from holdfast.model.domains import is_wildcard
 from holdfast.model.parts import (
     Certificate,
     Directory,
@@ -28,7 +31,6 @@ UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 RELOAD = "/usr/local/lib/holdfast/edge-reload"
-FOLDER = "/etc/nginx/holdfast"
 VISITORS = f"{FOLDER}/visitors.nft"
 # A mark: a reload is about to come.
 CLOSING = "/run/holdfast-edge/closing"
@@ -37,7 +39,6 @@ NO_ROOM, UPLOADED = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
 ROOM, ROOM_UNIT = "/usr/local/lib/holdfast/edge-room", "nginx-room"
 # A name of our own on the public port: it proves that port, and takes no path from the application.
 LOCAL_NAME = "edge.holdfast.internal"
-HTTPS_PORT, HTTP_PORT = 443, 80
 # On this host only: where nothing is known, so that a copy is asked for.
 NOWHERE_PORT = 7903
 # How each request stands in the log: a JSON object a line.
@@ -63,7 +64,7 @@ UNITS = {"k": 1024, "m": 1024**2, "g": 1024**3}
 OLD_RELOADS = 4
 
 
-def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """Open to everybody on 443 and 80; reaches the applications through the balancers of the edge hosts."""
     # What proves from its own host that the public port works, and the unit that must outlive its users.
     terms = EntryTerms(LOCAL_NAME, "/live", HTTP_PORT, unit=UNIT, certificate=CERTIFICATE, key=KEY)
@@ -71,7 +72,8 @@ def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
     # Without an application nginx is still a sound server: it answers 502 until the first is there.
     public = Need("public-certificate", optional=True, flow=False)
     needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public)
-    declared = Declaration((*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), needs, ports=(NOWHERE_PORT,), user=USER)
+    offers, admissions = (*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), listeners.admissions(NginxOptions.of(layer))
+    declared = Declaration(offers, needs, ports=(NOWHERE_PORT,), user=USER, admissions=admissions)
     return with_relay(declared) if spec.sites else declared
 
 
@@ -97,12 +99,17 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificate(context),
         *_relay_identity(context),
         Directory(FOLDER),
+        *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
     )
+
+
+def _ipv6(server: listeners.Listeners) -> File:
+    return _reloading(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
 
 
 def _upload_limit() -> tuple[Part, ...]:
@@ -147,7 +154,9 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         **_balancers(context),
         "files": FILES,
         "names": sorted({domain for each in context.bound(HttpTerms) for domain in each.offer.terms.domains}),
-        "strict": not anything(context) and not options.trusted_proxies,
+        "strict": not anything(context) and not options.http_proxies,
+        "sites": listeners.of_sites(options),
+        "unknown_names": listeners.of_unknown_names(options),
         "uploads": uploads(options),
         "below": below,
         "edges": [each.address for each in context.peers if each != context.host],
@@ -181,14 +190,19 @@ def certificate(context: Context) -> str:
 
 
 def routes(context: Context) -> tuple[tuple[str, str], ...]:
-    """Return how a request's name and path lead to an application: patterns, the longest path first."""
+    """Return how a request's name and path lead to an application: patterns, wildcards last, long paths first."""
     found = {
         (binding.offer.terms.path, domain, binding.server.component)
         for binding in context.bound(HttpTerms)
         for domain in binding.offer.terms.domains
     }
-    ordered = sorted(found, key=lambda each: (-len(each[0]), each))
-    return tuple((below(domain + path), name) for path, domain, name in ordered)
+    ordered = sorted(found, key=lambda each: (is_wildcard(each[1]), -len(each[0]), each))
+    return tuple((_route(domain, path), name) for path, domain, name in ordered)
+
+
+def _route(domain: str, path: str) -> str:
+    pattern = below(domain + path)
+    return pattern.replace(r"\*", "[^./]+", 1) if is_wildcard(domain) else pattern
 
 
 def below(path: str) -> str:

@@ -1,7 +1,8 @@
 """What only this engine can suffer: dead workers, a wrong configuration, a full log disk, an expired certificate."""
 
 from holdfast.components.injections import expire_certificate, fill_disk, on_each_host, reload_unit, swap_file
-from holdfast.components.nginx.build import CERTIFICATE, CONFIG, HTTPS_PORT, KEY, UNIT
+from holdfast.components.nginx.build import CERTIFICATE, CONFIG, KEY, UNIT
+from holdfast.components.nginx.listeners import HTTPS_PORT
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection
 from holdfast.model.probes import Output

@@ -11,7 +11,8 @@ def files(layer: Layer) -> Mapping[str, str]:
     """Return the options that name a file of the user, with its path."""
     options = NginxOptions.of(layer)
     own = {"certificate": options.certificate, "key": options.key} if options.certificate else {}
-    return own | ({"announce.key": options.announce.key} if options.announce and options.announce.key else {})
+    sections = {"announce": options.announce, "acme_dns": options.acme_dns}
+    return own | {f"{name}.key": each.key for name, each in sections.items() if each and each.key}
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:

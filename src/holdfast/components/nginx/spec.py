@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from holdfast.model.component import Context
+from holdfast.model.domains import covers, is_wildcard
 from holdfast.model.fields import Domain, Network, UrlPath
 from holdfast.model.floating_address import UNREACHABLE_HINT, is_reachable
 from holdfast.model.note import Note, Topic
@@ -15,6 +16,7 @@ from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
 BALANCER_S = 15.0
+PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 
 
 class NginxOptions(EntryOptions):
@@ -29,6 +31,11 @@ class NginxOptions(EntryOptions):
     trusted_proxies: tuple[Network, ...] = Field(
         default=(),
         description="Load balancers in front: addresses or networks whose X-Forwarded-For and -Proto are trusted.",
+    )
+    proxy_protocol: bool = Field(
+        default=False,
+        description=f"The trusted proxies pass TCP on, with the PROXY protocol: to port {PROXY_HTTPS_PORT} for HTTPS "
+        f"and {PROXY_HTTP_PORT} for HTTP. No X-Forwarded header is trusted then.",
     )
     read_timeout_s: int = Field(
         default=60,
@@ -73,6 +80,11 @@ class NginxOptions(EntryOptions):
         """One does if the file trusts a proxy."""
         return bool(self.trusted_proxies)
 
+    @property
+    def http_proxies(self) -> tuple[str, ...]:
+        """The proxies that end TLS and write headers. Those that pass TCP on leave headers as visitors wrote them."""
+        return () if self.proxy_protocol else self.trusted_proxies
+
 
 def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the names that a certificate must have, as far as the file tells."""
@@ -81,8 +93,8 @@ def names_of(spec: Spec, layer: Layer) -> tuple[str, ...]:
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    """Return what is wrong with the floating address and the certificate files."""
-    return (*_address(spec, layer), *_certificate(layer))
+    """Return what is wrong with the floating address, the certificate and the proxies."""
+    return (*_address(spec, layer), *_certificate(layer), *_challenge(spec, layer), *_proxies(layer))
 
 
 def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
@@ -110,6 +122,23 @@ def _certificate(layer: Layer) -> Iterator[Problem]:
         yield Problem((*path, given), f"{given} is given without {missing}", hint)
 
 
+def _challenge(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    options, path = NginxOptions.of(layer), ("layers", layer.name)
+    wildcard = next(filter(is_wildcard, spec.domains), "")
+    if options.acme_dns and not options.acme:
+        yield Problem((*path, "acme_dns"), "acme_dns is given without acme", "add acme: YOUR MAIL", on_key=True)
+    elif options.acme and wildcard and not options.acme_dns:
+        message = f"an authority signs {wildcard} only after a proof in DNS"
+        yield Problem((*path, "acme"), message, "add acme_dns: {server: ADDRESS, key: FILE}, or with a command")
+
+
+def _proxies(layer: Layer) -> Iterator[Problem]:
+    options = NginxOptions.of(layer)
+    if options.proxy_protocol and not options.trusted_proxies:
+        message = "proxy_protocol is accepted from trusted proxies only, and there is none"
+        yield Problem(("layers", layer.name, "proxy_protocol"), message, "name the balancer in trusted_proxies")
+
+
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name a single edge, several without an address that moves, and a name that no application has."""
     hosts, options = layer.hosts, NginxOptions.of(layer)
@@ -119,7 +148,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         what = "no floating address: clients of an edge host that dies are not redirected to another one"
         remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
         yield Finding(what, ", ".join(hosts), remedy)
-    if options.server_name != "_" and spec.domains and options.server_name.lower() not in spec.domains:
+    if options.server_name != "_" and spec.domains and not covers(spec.domains, options.server_name.lower()):
         what = f"visitors of {options.server_name} get a 404: no application has this domain"
         remedy = "add it to the domains of an application, or leave server_name out"
         yield Finding(what, f"layers.{layer.name}.server_name", remedy)
@@ -160,7 +189,7 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
         yield Note(Topic.SECURITY, "The certificate for HTTPS renews itself (ACME).")
     elif options.certificate:
         yield Note(Topic.SECURITY, "HTTPS uses your own certificate. You must replace it before it expires.")
-    elif options.balanced:
+    elif options.http_proxies:
         yield Note(Topic.SECURITY, "The load balancer must hold the public certificate for HTTPS.")
     else:
         yield Note(

@@ -8,6 +8,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
+from holdfast.model.domains import covers
 from holdfast.model.spec import Finding, Layer, Problem
 
 # Long enough to get a new one.
@@ -87,7 +88,7 @@ def _names(certificate: x509.Certificate, layer: Layer, wanted: tuple[str, ...])
         names = [name.lower() for name in found.get_values_for_type(x509.DNSName)]
     except (ValueError, x509.ExtensionNotFound):
         names = []
-    missing = [each for each in wanted if not {each.lower(), f"*.{each.lower().partition('.')[2]}"} & set(names)]
+    missing = [each for each in wanted if not covers(names, each.lower())]
     if missing:
         given = ", ".join(names[:5]) or "no name"
         what = f"the certificate is for {given}, not for {', '.join(missing)}: browsers refuse the site"

@@ -11,6 +11,7 @@ from typing import TypeVar
 from holdfast.design.design import Design
 from holdfast.drills.faults.targets import is_further
 from holdfast.model.component import Binding, bound
+from holdfast.model.domains import visited
 from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
@@ -46,7 +47,8 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
     return tuple(
         Application(name, doors[0], terms.path or "/", doors[1:])
         for name, terms in sorted(found.items())
-        if (doors := tuple(HttpDoor(f"https://{each}", ca, name="".join(terms.domains[:1])) for each in addresses))
+        for domain in visited(terms.domains)[:1] or ("",)
+        if (doors := tuple(HttpDoor(f"https://{each}", ca, name=domain) for each in addresses))
     )
 
 

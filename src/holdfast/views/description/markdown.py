@@ -92,7 +92,8 @@ def _servers(design: Design) -> str:
 
 def _security(subject: Subject) -> Iterator[str]:
     spec = subject.spec
-    ports = joined([str(port) for port in sorted({flow.port for flow in subject.design.flows if not flow.source})])
+    public = {flow.port for flow in subject.design.flows if not flow.source and not flow.networks}
+    ports = joined([str(port) for port in sorted(public)])
     yield f"Each server has a firewall. Ports open to everybody: {ports}. The appendix lists all other connections."
     kinds = {"database": "databases", "backup": "backups", "logs": "logs"}
     if encrypted := [name for kind, name in kinds.items() if spec.of_kind(kind)]:
@@ -183,7 +184,11 @@ def _parts(design: Design) -> str:
 
 
 def _connections(design: Design) -> str:
-    found = grouped(((flow.reason, flow.port, flow.protocol), (flow.source, flow.target)) for flow in design.flows)
+    found = grouped(
+        ((flow.reason, flow.port, flow.protocol), (source, flow.target))
+        for flow in design.flows
+        for source in flow.networks or (flow.source,)
+    )
     ports: dict[tuple[str, str, str], list[str]] = {}
     for (reason, port, protocol), pairs in sorted(found.items()):
         sources = listed(sorted({source or "everybody" for source, _ in pairs}))

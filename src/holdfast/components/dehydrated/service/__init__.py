@@ -1,1 +1,1 @@
-"""A program for edge hosts."""
+"""The program that keeps the public certificate on edge hosts."""

@@ -4,5 +4,4 @@ CA=letsencrypt
 CONTACT_EMAIL=ops@@=@@example.org
 BASEDIR=/var/lib/dehydrated
 WELLKNOWN=/var/lib/dehydrated/challenges
-DOMAINS_TXT=/var/lib/dehydrated/names
 AUTO_CLEANUP=yes

@@ -1,0 +1,26 @@
+"""DNS-01: how the edge proves to an authority that the domains are ours, by a record in DNS."""
+
+from typing import Self
+
+from pydantic import Field, model_validator
+
+from holdfast.model.fields import Address, PackageName, Section, ShellCommand, WordError
+
+
+class AcmeDns(Section):
+    """A name server that takes updates (RFC 2136), or a command that adds and removes a TXT record."""
+
+    server: Address | None = Field(default=None, description="The primary name server of all your domains.")
+    command: ShellCommand | None = Field(
+        default=None, description="Or: a shell command that adds or removes a TXT record at your DNS provider."
+    )
+    packages: tuple[PackageName, ...] = Field(default=(), description="Debian packages that the command needs.")
+    key: str = Field(default="", description="File beside this one with the TSIG key, or the provider's token.")
+
+    @model_validator(mode="after")
+    def _is_complete(self) -> Self:
+        if bool(self.command) == bool(self.server):
+            raise WordError("must have either server or command")
+        if self.server and not self.key:
+            raise WordError("must have a key for server", "tsig-keygen writes such a file")
+        return self

@@ -1,0 +1,62 @@
+"""Visitors come through a TCP balancer, or by IPv6. This computer is the balancer."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from holdfast.lab.computer import run
+from lab.cluster import LabCluster
+from lab.edges import APP, NAME, machines, seconds_until, visit
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+NETWORK = "10.90.46"
+A, VISITOR = f"{NETWORK}.11", "192.0.2.7"
+SPEC = f"""
+name: listeners
+hosts: {{a: {A}, b: {NETWORK}.12}}
+layers:
+  edge: {{proxy_protocol: true, trusted_proxies: [{NETWORK}.1], requests_per_minute: {{/login: 1}}}}
+  app: {APP}
+"""
+CODE = ("curl", "-sk", "--noproxy", "*", "--max-time", "3", "-o", "/dev/null", "-w", "%{http_code}")
+HOST = ("-H", f"Host: {NAME}")
+
+
+@pytest.fixture(scope="module")
+def edges(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    with machines(tmp_path_factory.mktemp("listeners"), SPEC) as made:
+        made.holdfast("apply", "-y", timeout_s=400)
+        made.healthy()
+        yield made
+
+
+def test_only_the_balancer_can_say_who_the_visitor_is(edges: LabCluster) -> None:
+    lies = ("-H", "X-Forwarded-For: 192.0.2.1", "-H", "X-Forwarded-Proto: https")
+    told = (*HOST, *lies, "--haproxy-clientip", VISITOR)
+    seen = json.loads(run(["curl", "-fsSk", "--noproxy", "*", *told, f"https://{A}:7443/"]))
+    assert (seen["x-forwarded-for"], seen["x-forwarded-proto"]) == (VISITOR, "https")
+    assert run([*CODE, *told, f"http://{A}:7080/"]) == "308"
+    assert visit(edges, A, *lies)["x-forwarded-for"] == f"{NETWORK}.1"
+    assert edges.inside("b", *CODE, *told, f"https://{A}:7443/", check=False) == "000"
+
+
+def test_a_network_of_64_bits_is_one_client(edges: LabCluster) -> None:
+    sources = ("fd45:0:0:1::1", "fd45:0:0:1::2", "fd45:0:0:1::3", "fd45:0:0:2::1")
+    for host, addresses in (("a", ("fd45::a",)), ("b", sources)):
+        card = edges.inside(host, "ip", "-oneline", "address", "show", "to", f"{NETWORK}.0/24").split()[1]
+        for each in addresses:
+            edges.inside(host, "ip", "address", "add", f"{each}/48", "dev", card, "nodad")
+    codes = [edges.inside("b", *CODE, *HOST, "--interface", each, "https://[fd45::a]/login") for each in sources]
+    assert codes == ["200", "200", "429", "200"]
+
+
+def test_the_edge_starts_on_a_host_with_ipv6_switched_off(edges: LabCluster) -> None:
+    switch = "echo $0 > /proc/sys/net/ipv6/conf/all/disable_ipv6"
+    edges.inside("a", "sh", "-c", switch, "1")
+    try:
+        edges.inside("a", "systemctl", "restart", "nginx")
+        seconds_until(lambda: "server" in visit(edges, A), within_s=10)
+    finally:
+        edges.inside("a", "sh", "-c", switch, "0")

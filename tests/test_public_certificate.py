@@ -1,0 +1,279 @@
+"""One public certificate for all edge hosts: who orders it, and how it gets to the others.
+
+The hosts are folders, and talk by real TLS. tests/lab/test_acme.py has a real authority.
+"""
+
+import json
+import socket
+import ssl
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from holdfast.components.dehydrated.build import SETTINGS
+from holdfast.components.dehydrated.service import authority, dns01, exchange, renewal, store
+from holdfast.components.dehydrated.service.certificates import Bundle, Issued, best, examined
+from holdfast.components.dehydrated.service.exchange import Survey
+from holdfast.components.dehydrated.service.renewal import Turn, is_due, turn
+from holdfast.components.dehydrated.service.settings import Dns, Edge, Settings
+from holdfast.design.design import make_design
+from holdfast.design.parse import parse
+from holdfast.host import commands, peers, records
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import holds_within
+from holdfast.model.member import Member
+from holdfast.model.parts import Certificate, File
+from holdfast.runner import authority as pki
+
+SHOP, WWW, DAY_S = "shop.example.org", "www.example.org", 86400
+ADDRESSES = {"a": "127.0.45.1", "b": "127.0.45.2", "c": "127.0.45.3"}
+
+
+def bundle(*names: str, age_days: float = 0) -> Bundle:
+    """Return a certificate that lives for 45 days."""
+    key, begin = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC) - timedelta(days=age_days)
+    subject = x509.Name.from_rfc4514_string("CN=test")
+    made = x509.CertificateBuilder(subject, subject, key.public_key(), 1, begin, begin + timedelta(days=45))
+    made = made.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return Bundle("", made.sign(key, hashes.SHA256()).public_bytes(pem).decode(), private.decode())
+
+
+def issued(*names: str, age_days: float = 0, lifetime_days: float = 45) -> Issued:
+    """Return what is known at the time 0."""
+    return Issued(Bundle("", "", ""), frozenset(names), -age_days * DAY_S, (lifetime_days - age_days) * DAY_S)
+
+
+def identity(folder: Path, signer: pki.Pair, address: str) -> Path:
+    made = pki.issue(signer, Certificate("acme", "host", ("host",), (address,)), pki.now())
+    folder.mkdir(parents=True)
+    for name, text in (("ca.crt", signer.certificate), ("host.crt", made.certificate), ("host.key", made.key)):
+        (folder / name).write_text(text)
+    return folder
+
+
+@dataclass
+class Edges:
+    """Three hosts, and the orders that the authority has got."""
+
+    hosts: dict[str, Settings] = field(default_factory=dict)
+    dead: set[str] = field(default_factory=set)
+    orders: list[str] = field(default_factory=list)
+
+    def serve(self, host: str, listener: socket.socket) -> None:
+        with suppress(OSError):
+            while connection := listener.accept()[0]:
+                if host in self.dead:
+                    connection.close()
+                else:
+                    peers.background(exchange.serve, self.hosts[host], connection)
+
+    def dehydrated(self, settings: Settings, _timeout_s: float, *words: str) -> None:
+        if "--domain" not in words:
+            return
+        self.orders.append(names := words[words.index("--domain") + 1])
+        if "elsewhere" in names:
+            raise Failed("it leads elsewhere")
+        time.sleep(0.3)
+        made, folder = bundle(*names.split()), settings.state / "certs/edge"
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "privkey.pem").write_text(made.key)
+        (folder / "fullchain.pem").write_text(made.chain)
+
+    def renew(self, hosts: str) -> list[str]:
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(renewal.renew, (self.hosts[each] for each in hosts)))
+
+    def give(self, made: Bundle) -> None:
+        for each in self.hosts.values():
+            store.adopt(each, [made])
+
+    def want(self, hosts: str, *names: str) -> None:
+        self.hosts |= {each: replace(self.hosts[each], names=names) for each in hosts}
+
+    def agree(self, hosts: str) -> bool:
+        shown = [self.hosts[each].edge.certificate for each in hosts]
+        return holds_within(lambda: all(map(Path.exists, shown)) and len({*map(Path.read_text, shown)}) == 1, 20)
+
+
+@pytest.fixture
+def edges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Edges]:
+    made, signer, port, listeners = Edges(), pki.new_authority("test", pki.now()), 0, []
+    monkeypatch.setattr(authority, "_dehydrated", made.dehydrated)
+    monkeypatch.setattr(commands, "systemctl", lambda *_: commands.Result("systemctl", 0))
+    monkeypatch.setattr(renewal, "in_dns", lambda _: True)
+    for name in ("SILENCE_S", "LOOK_S", "RETRY_S"):
+        monkeypatch.setattr(renewal, name, 0.1)
+    for host, address in ADDRESSES.items():
+        listeners.append(socket.create_server((address, port)))
+        port, home = listeners[-1].getsockname()[1], tmp_path / host
+        tls, others = identity(home / "tls", signer, address), {k: v for k, v in ADDRESSES.items() if k != host}
+        edge = Edge("edge", home / "edge.crt", home / "edge.key", tls / "host.crt", tls / "host.key")
+        made.hosts[host] = Settings(host, others, port, tls, (SHOP,), "", home / "config", home, edge, None)
+        peers.background(made.serve, host, listeners[-1])
+    yield made
+    for each in listeners:
+        each.shutdown(socket.SHUT_RDWR)
+        each.close()
+
+
+@pytest.mark.slow
+def test_hosts_that_begin_together_order_once(edges: Edges) -> None:
+    for each in edges.hosts.values():
+        store.show_own(each)
+    assert edges.renew("abc") == ["", "", ""]
+    assert edges.agree("abc")
+    assert edges.orders == [SHOP]
+    edge = edges.hosts["c"].edge
+    ssl.create_default_context(ssl.Purpose.CLIENT_AUTH).load_cert_chain(edge.certificate, edge.key)
+    assert edge.key.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("dead", "alive"), [("a", "bc"), ("c", "ab")])
+def test_it_is_renewed_without_any_one_host_which_then_orders_nothing(edges: Edges, dead: str, alive: str) -> None:
+    edges.give(bundle(SHOP, age_days=31))
+    edges.dead.add(dead)
+    edges.renew(alive)
+    edges.dead.clear()
+    edges.renew(dead)
+    assert edges.agree("abc")
+    assert edges.orders == [SHOP]
+
+
+@pytest.mark.slow
+def test_a_host_that_missed_an_apply_starts_no_race_of_orders(edges: Edges) -> None:
+    edges.give(bundle(SHOP, age_days=1))
+    edges.want("ab", WWW)
+    for host in "acbca":
+        edges.renew(host)
+    assert edges.orders == [WWW]
+
+
+@pytest.mark.slow
+def test_a_new_name_that_leads_elsewhere_does_not_stop_the_renewal(edges: Edges) -> None:
+    edges.give(bundle(SHOP, age_days=31))
+    edges.want("abc", SHOP, "elsewhere.example.org")
+    assert edges.renew("a") == ["not for elsewhere.example.org: it leads elsewhere"]
+    assert edges.orders == [f"{SHOP} elsewhere.example.org", SHOP]
+    assert edges.agree("abc")
+
+
+def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:
+    authority.order(edges.hosts["a"], (SHOP,))
+    with pytest.raises(Failed, match="is the clock right"):
+        authority.order(edges.hosts["a"], (SHOP,))
+
+
+@pytest.mark.parametrize("shows_one", [True, False])
+def test_a_stranger_gets_no_key(edges: Edges, tmp_path: Path, shows_one: bool) -> None:
+    own = edges.hosts["a"]
+    store.adopt(own, [bundle(SHOP)])
+    context = peers.anonymous(own.tls)
+    if shows_one:
+        other = identity(tmp_path / "stranger", pki.new_authority("other", pki.now()), ADDRESSES["b"])
+        context.load_cert_chain(other / "host.crt", other / "host.key")
+
+    def ask() -> exchange.Message:
+        with peers.dial((ADDRESSES["a"], own.port), ADDRESSES["a"], context, 10) as link:
+            peers.send(link, exchange.Message(None))
+            return next(peers.receive(exchange.Message, link, 10))
+
+    with pytest.raises((ssl.SSLError, ConnectionError)):
+        ask()
+
+
+def test_a_bundle_counts_only_when_it_is_whole() -> None:
+    whole = bundle(SHOP, "*.Example.org")
+    found = examined(whole)
+    assert found
+    assert found.names == {SHOP, "*.example.org"}
+    assert found.end - found.begin == 45 * DAY_S
+    assert not any(map(examined, (replace(whole, key=bundle(SHOP).key), replace(whole, chain=whole.chain[:200]))))
+    assert "PRIVATE" not in repr(found)
+
+
+def test_the_best_one_lasts_has_most_names_and_is_the_newest() -> None:
+    ending, fewer, older, newer = (
+        issued(SHOP, WWW, age_days=40),
+        issued(SHOP),
+        issued(SHOP, WWW, age_days=9),
+        issued("*.example.org", age_days=2),
+    )
+    ranked = (ending, fewer, older, newer)
+    assert tuple(best(ranked[:count], "", (SHOP, WWW), 0) for count in (1, 2, 3, 4)) == ranked
+    assert best(ranked, "https://another.example", (SHOP, WWW), 0) is None
+
+
+@pytest.mark.parametrize(
+    ("lifetime", "silent", "hosts", "first_day"), [(90, 0, 3, 61), (45, 1, 3, 31), (45, 1, 2, 31), (45, 2, 3, 38)]
+)
+def test_it_is_due_by_its_lifetime_and_later_in_a_minority(
+    lifetime: int, silent: int, hosts: int, first_day: int
+) -> None:
+    for age, due in ((first_day - 2, False), (first_day, True)):
+        found = Survey(issued(SHOP, age_days=age, lifetime_days=lifetime), frozenset(), frozenset("xy"[:silent]))
+        assert is_due(found, hosts, 0) == due
+
+
+@pytest.mark.parametrize(
+    ("ordering", "silent", "waited_s", "wanted"),
+    [
+        ("", "", 0, Turn.ORDER),
+        ("ac", "", 0, Turn.GIVE_WAY),
+        ("c", "", 900, Turn.WAIT),
+        ("", "a", 0, Turn.WAIT),
+        ("", "a", 60, Turn.ORDER),
+    ],
+)
+def test_a_host_orders_only_under_the_one_flag(ordering: str, silent: str, waited_s: int, wanted: Turn) -> None:
+    assert turn("b", Survey(None, frozenset(ordering), frozenset(silent)), waited_s) == wanted
+
+
+def test_a_refusal_is_told_in_the_words_of_the_authority() -> None:
+    for said in ('["error","detail"]\t"no \\"x\\""\n', '{\n  "detail": "no \\"x\\"",\n}'):
+        assert authority.reason(commands.Result("dehydrated", 1, "Processing\n", said)) == 'no "x"'
+
+
+def test_a_command_is_told_each_record_and_its_failure_shows_no_token(tmp_path: Path) -> None:
+    (key := tmp_path / "key").write_text("token-of-the-provider\n")
+    command = 'echo "$HOLDFAST_ACTION $HOLDFAST_RECORD $HOLDFAST_VALUE $(cat "$HOLDFAST_KEY_FILE")"; exit 1'
+    dns01.hook(Dns("", command, key), "startup_hook", ())
+    with pytest.raises(Failed, match=r": remove _acme-challenge.example.org proof \*\*\*$"):
+        dns01.hook(Dns("", command, key), "clean_challenge", ("example.org", "token", "proof"))
+
+
+def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
+    text = json.dumps(
+        {
+            "name": "shop",
+            "sites": {"north": {}, "south": {"standby": True}},
+            "hosts": {"a": "10.5.0.1", "b": "10.5.0.2", "z": {"address": "10.6.0.1", "site": "south"}},
+            "layers": {
+                "edge": {
+                    "hosts": ["a", "z"],
+                    "acme": "o@example.org",
+                    "acme_dns": {"server": "10.5.0.9", "key": "k"},
+                },
+                "app": {"source": "app", "command": "x", "domains": ["*.example.org"]},
+            },
+        }
+    )
+    design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+    parts = design.parts[Member("dehydrated", "z")]
+    found = records.parse(Settings, next(p.content for p in parts if isinstance(p, File) and p.path == SETTINGS))
+    assert (found.peers, found.names) == ({"a": "10.5.0.1"}, ("*.example.org",))
+    assert {(each.source, each.target) for each in design.flows if each.port == found.port} == {
+        ("a", "z"),
+        ("z", "a"),
+    }
