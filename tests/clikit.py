@@ -31,6 +31,9 @@ class Settled(Machine):
     # What any command prints that is not the agent's.
     says: str = ""
 
+    def __post_init__(self) -> None:
+        self.ledger["design"] = "an earlier one"
+
     def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
         """Answer as a `Machine`, or say what was put into its mouth."""
         found = super().answer(argv, stdin)

@@ -43,7 +43,7 @@ EXIT_MEANINGS = {
     Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
     Exit.UNKNOWN: "unknown: no host answers, or too little happened for a verdict",
     Exit.DRIFT: "servers differ: from what Holdfast left there (`diff`), or from the file (`plan --exit-code`)",
-    Exit.UNFIT: "Holdfast does not fit your answers (`init`)",
+    Exit.UNFIT: "Holdfast does not fit your answers (`init`), or the preflight has refused a server",
     Exit.LOCKED: "somebody else is changing the cluster; the message says who",
     Exit.INTERRUPTED: "interrupted by Ctrl-C",
 }

@@ -80,7 +80,7 @@ layers:
     environment: {RUN_MIGRATIONS: "1"}
   database: {hosts: [a, b, c]}
 """
-HOLD = "import fcntl, time; f = open('/var/lib/apt/lists/lock', 'w'); fcntl.lockf(f, fcntl.LOCK_EX); time.sleep(20)"
+HOLD = "import fcntl, time; f = open('/var/lib/apt/lists/lock', 'w'); fcntl.lockf(f, fcntl.LOCK_EX); time.sleep(60)"
 
 
 def test_servers_that_were_in_use(tmp_path: Path) -> None:

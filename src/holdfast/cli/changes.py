@@ -3,6 +3,7 @@
 import asyncio
 
 from holdfast.cli.common import build_missing, note_newer_source, store
+from holdfast.cli.preflight import require_fit
 from holdfast.cli.terminal import confirm, say, show, under_way
 from holdfast.runner.cluster import Cluster, refuse_takeovers
 from holdfast.runner.errors import UnreachableError
@@ -15,7 +16,7 @@ from holdfast.views.changes import plan_lines, step_lines
 def apply_plan(
     cluster: Cluster, plan: Plan, yes: bool, diffs: bool, take_over: bool = False, command: str = "apply"
 ) -> None:
-    """Show a plan, ask, and make its changes. Raises UnreachableError for hosts that did not answer.
+    """Show a plan, ask, and make its changes. Raises UnreachableError for hosts that did not answer, UnfitError.
 
     ``command``: the words that ask for it, and by which it goes on after an interruption.
     """
@@ -25,6 +26,7 @@ def apply_plan(
     note_newer_source(cluster.file, spec)
     if spec.rotation:
         say("a rotation is not finished, so old secrets may still be valid: run holdfast rotate to finish it")
+    require_fit(cluster, plan)
     refuse_takeovers(plan, take_over)
     if not plan.empty:
         first = cluster.vault.is_new

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, cluster_of, note_newer_source, open_design
+from holdfast.cli.preflight import require_fit
 from holdfast.cli.terminal import Format, OutputOption, complain, emit, say
 from holdfast.model.errors import Exit
 from holdfast.views.changes import plan_lines
@@ -24,9 +25,15 @@ def plan(
     ] = False,
     without: WithoutOption = None,
 ) -> None:
-    """Show what apply would change, with the effect of each change. Exit code 3 when a host does not answer."""
+    """Show what apply would change, with the effect of each change.
+
+    New hosts get a preflight first. Exit code 7 when it refuses one, 3 when a host does not answer.
+    """
     design = open_design(file)
-    found = asyncio.run(cluster_of(file, design, without=without).plan())
+    cluster = cluster_of(file, design, without=without)
+    found = asyncio.run(cluster.plan())
+    if not found.unreachable:
+        require_fit(cluster, found)
     emit(output, found.as_json(), plan_lines(found, diffs, verbose))
     note_newer_source(file, design.spec)
     if found.unreachable:

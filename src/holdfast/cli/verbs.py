@@ -75,6 +75,11 @@ VERBS = {
         ("holdfast schema >cluster.schema.json",),
     ),
     "version": Verb(FIRST, "The version.", ("holdfast version", "holdfast --version")),
+    "preflight": Verb(
+        LOOK,
+        "Whether new servers and their network are fit for the cluster.",
+        ("holdfast preflight", "holdfast preflight -o json"),
+    ),
     "plan": Verb(
         LOOK,
         "What apply would change, with the effect of each change.",

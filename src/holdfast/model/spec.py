@@ -31,6 +31,10 @@ class Options(Section):
         """Return those hosts of a layer on which it has files that belong into backups."""
         return ()
 
+    def memory_bytes(self, _host: str) -> int:
+        """Return the memory that these options set aside for data on one of the layer's hosts."""
+        return 0
+
     @property
     def copies_itself(self) -> bool:
         """Whether its engine makes its own backups, and needs repositories for them."""

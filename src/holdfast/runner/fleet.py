@@ -18,6 +18,7 @@ from holdfast.runner.agent import AskError, Data
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.manifest import is_on_servers, to_look
 from holdfast.runner.plan import HostState
+from holdfast.runner.preflight.system import explain_failure
 from holdfast.wire.base import Wire, WireError
 
 OUTDATED = "it runs an older version than the one installed: holdfast apply restarts it, one member at a time"
@@ -86,7 +87,11 @@ async def look(
         parts = [to_look(part, values) for member in members for part in design.parts[member] if is_on_servers(part)]
         # Others' services matter before anything is changed; afterwards what runs is ours.
         wanted = {"wanted": claims(design, host)} if only is None else {"partial": True}
-        answer = await agent.ask(wire, "look", {"parts": parts} | wanted)
+        try:
+            answer = await agent.ask(wire, "look", {"parts": parts} | wanted)
+        except (WireError, AskError):
+            await explain_failure(host, wire)
+            raise
         return HostState(answer["states"], answer["extra"], answer["ledger"], tuple(answer["foreign"]))
 
     host_states, failures = await each_host(fleet, one)

@@ -50,7 +50,7 @@ class Change:
 class Plan:
     """All changes, in the order they would be made; notes; and hosts that did not answer, with the reason.
 
-    ``moves``: how members join and leave on the way, in words.
+    ``moves``: how members join and leave on the way, in words. ``new_hosts``: those that Holdfast has never changed.
     """
 
     cluster: str
@@ -59,6 +59,7 @@ class Plan:
     notes: tuple[str, ...] = ()
     unreachable: Mapping[str, str] = field(default_factory=dict)
     moves: tuple[str, ...] = ()
+    new_hosts: tuple[str, ...] = ()
 
     @property
     def empty(self) -> bool:
@@ -112,7 +113,8 @@ def make_plan(
             own += _followers(member, parts, host_states[host], own)
             changes += sorted(own, key=lambda change: place[change.key])
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage(design, change)))
-    return Plan(design.spec.name, design.digest, tuple(ordered), tuple(notes), unreachable)
+    new = tuple(sorted(host for host, each in host_states.items() if not each.ledger["design"]))
+    return Plan(design.spec.name, design.digest, tuple(ordered), tuple(notes), unreachable, new_hosts=new)
 
 
 def _stage(design: Design, change: Change) -> int:

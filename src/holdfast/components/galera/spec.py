@@ -51,6 +51,11 @@ class GaleraOptions(Options):
         """It does: the log of one member goes on where that of another ends, which only itself can tell."""
         return True
 
+    def memory_bytes(self, host: str) -> int:
+        """Return the size of the buffer pool."""
+        megabytes = int(self.buffer_pool[:-2]) * (1024 if self.buffer_pool.endswith("gb") else 1)
+        return 0 if host == self.arbitrator else megabytes * 2**20
+
     @property
     def buffer_pool_size(self) -> str:
         """The memory as MariaDB wants it."""

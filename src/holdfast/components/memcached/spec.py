@@ -22,6 +22,10 @@ class MemcachedOptions(ShardedOptions):
         description="Memory for data on each server (256mb, 2gb); the cache is as large as all together.",
     )
 
+    def memory_bytes(self, _host: str) -> int:
+        """Return one server's part of the cache."""
+        return self.megabytes * 2**20
+
     @property
     def megabytes(self) -> int:
         """The memory as memcached wants it."""

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.components.postgres.parameter_checks import needs_restart, text_of
-from holdfast.components.postgres.spec import FOLLOWING_HOSTS, PostgresOptions
+from holdfast.components.postgres.spec import FOLLOWING_HOSTS, SHARED_BUFFERS, PostgresOptions
 from holdfast.model.parts import literal
 from holdfast.model.spec import Durability
 from holdfast.model.terms import ArchiveTerms
@@ -73,7 +73,7 @@ _PARAMETERS: Mapping[str, str] = {
     "checkpoint_completion_target": "0.9",
     "max_wal_size": "2GB",
     # Modest: the smallest cluster shares its hosts with everything else.
-    "shared_buffers": "256MB",
+    "shared_buffers": SHARED_BUFFERS,
     "effective_cache_size": "1GB",
     "random_page_cost": "1.1",
     # To the journal of patroni.service, which adds the time. Statements are not logged: they hold user data.

@@ -16,6 +16,7 @@ from holdfast.model.spec import Durability, Finding, Layer, Options, Problem, Sp
 HOST_DEATH_S = 26.0
 # The same with `early_failover`, which needs so many hosts: measured 1.6 to 2.2 s.
 EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
+SHARED_BUFFERS = "256MB"
 
 # What this component or Patroni sets, by reason; and what rules it instead.
 _ADDRESSES = ("every member listens on its host's address", "addresses stand under hosts")
@@ -74,6 +75,11 @@ class PostgresOptions(Options):
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further PostgreSQL parameters, by name; they win over the defaults."
     )
+
+    def memory_bytes(self, _host: str) -> int:
+        """Return the size of the shared buffers, which PostgreSQL counts in pages."""
+        given = {name.lower(): value for name, value in self.parameters.items()}
+        return int(amount("shared_buffers", given.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
     @property
     def needs_dcs(self) -> bool:

@@ -45,6 +45,10 @@ class ValkeyOptions(Options):
         "(volatile-lru). With noeviction, meant for queues, it refuses new data instead.",
     )
 
+    def memory_bytes(self, _host: str) -> int:
+        """Return the size of the cache."""
+        return _bytes(self.maxmemory)
+
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Refuse caches whose names lead to the same ports."""

@@ -1,0 +1,387 @@
+"""The preflight: fit servers pass in silence, each mistake is named, and only a certain one is refused."""
+
+import asyncio
+import json
+import socket
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from clikit import Desk, a_shop
+from fake_wire import FakeWire
+from holdfast.cli import preflight as verb
+from holdfast.design.design import Design, make_design
+from holdfast.design.load import load
+from holdfast.model.errors import Exit
+from holdfast.model.preflight import Card, Echo, Facts, Identity, Listener, Packages, Place, Reach, Route, Target
+from holdfast.model.probes import Output
+from holdfast.model.spec import Spec
+from holdfast.runner import agent
+from holdfast.runner.fleet import Fleet, look
+from holdfast.runner.onhost import facts as gathering
+from holdfast.runner.onhost import sources
+from holdfast.runner.onhost.reach import NO_ANSWER, Prober
+from holdfast.runner.preflight import machine, network, system
+from holdfast.runner.preflight.examine import judge_hosts, judge_network
+from holdfast.runner.preflight.findings import Check, Obstacle, Preflight, merged, refusal, warning
+from holdfast.runner.preflight.machine import GB, MB
+from holdfast.wire.local import LocalWire
+from house import ROOT
+
+ADDRESSES = {"a": "10.77.0.11", "b": "10.77.0.12", "c": "10.77.0.13"}
+VIP = "10.77.0.100"
+DEBIAN = (
+    "now=1000.5\nid=debian\nversion=13\nname=Debian GNU/Linux 13 (trixie)\nsystemd=yes\n"
+    "python3=yes\nip=yes\napt-get=yes\npython=True\n"
+)
+UBUNTU = DEBIAN.replace("debian", "ubuntu").replace("Debian GNU/Linux 13 (trixie)", "Ubuntu 22.04.5 LTS")
+PACKAGES = Packages(missing=("curl",), asked=True, releases=("trixie", "trixie-security", "trixie-updates"))
+FIT = Facts(
+    container=False,
+    lacking=(),
+    mapped=False,
+    memory_bytes=1990 * MB,
+    available_bytes=1700 * MB,
+    places=tuple(Place(path, "/", "ext4", 20 * GB, 18 * GB, 10**6) for path in machine.ROOM),
+    flush_s=0.001,
+    packages=PACKAGES,
+    synchronised=False,
+    time_servers={"time.example.org": True},
+    resolved={},
+    default_route=True,
+    claimed={},
+    listeners=(Listener("tcp", 22, "sshd", "ssh.service"),),
+    in_the_way={},
+    running=("ssh.service",),
+    failed=(),
+    filters=(),
+    needs_reboot=False,
+    forwards_ports=True,
+)
+
+
+@cache
+def shop() -> Design:
+    return make_design(load(ROOT / "cluster.yaml"))
+
+
+def identity(host: str, *addresses: str, mtu: int = 1500, **other: Any) -> Identity:
+    card = Card("eth0", mtu, addresses or (f"{ADDRESSES[host]}/24",))
+    return replace(Identity(host, host, host, host, "amd64", (card,)), **other)
+
+
+def mounted(path: str, **other: Any) -> dict[str, Any]:
+    places = (replace(each, mount=path, **other) if each.path == path else each for each in FIT.places)
+    return {"places": tuple(places)}
+
+
+def apt(**other: Any) -> dict[str, Any]:
+    return {"packages": replace(PACKAGES, **other)}
+
+
+def judged(b: Identity | None = None, first: bool = True, **facts: Any) -> tuple[Obstacle, ...]:
+    """Judge three servers, of which b differs."""
+    identities = {host: identity(host) for host in ADDRESSES} | {"b": b or identity("b")}
+    return merged(judge_hosts(shop(), identities, {"a": FIT, "b": replace(FIT, **facts), "c": FIT}, first))
+
+
+def verdicts(found: Iterable[Obstacle]) -> list[tuple[Check, bool]]:
+    return [(each.check, each.refuses) for each in merged(found)]
+
+
+def test_fit_servers_pass_in_silence() -> None:
+    assert judged() == ()
+    assert judged(container=True, time_servers={}, **apt(missing=())) == ()
+    assert judged(**mounted("/var/lib", free_inodes=None), **apt(removed=("systemd-timesyncd",))) == ()
+
+
+@pytest.mark.parametrize(
+    ("facts", "check", "refuses", "words"),
+    [
+        ({"lacking": ("CAP_NET_ADMIN",), "mapped": True}, Check.CONTAINER, True, "CAP_NET_ADMIN"),
+        ({"mapped": True}, Check.CONTAINER, False, "unprivileged"),
+        ({"memory_bytes": 480 * MB}, Check.MEMORY, True, "480 MB"),
+        ({"memory_bytes": 980 * MB}, Check.MEMORY, False, "980 MB"),
+        ({"available_bytes": 90 * MB}, Check.MEMORY, False, "90 MB"),
+        (mounted("/var/lib", free_bytes=300 * MB), Check.DISK, True, "/var/lib has 300 MB"),
+        (mounted("/var/lib", size_bytes=100 * GB, free_bytes=9 * GB), Check.DISK, False, "9.0 GB"),
+        (mounted("/var/log", free_inodes=0), Check.DISK, True, "0 free inodes"),
+        (mounted("/usr", read_only=True, free_bytes=0), Check.MOUNT, True, "read-only"),
+        (mounted("/opt", noexec=True), Check.MOUNT, True, "noexec"),
+        (mounted("/tmp", noexec=True), Check.MOUNT, False, "noexec"),
+        (mounted("/var/lib", kind="tmpfs"), Check.MOUNT, True, "reboot"),
+        (mounted("/etc/hosts", immutable=True), Check.MOUNT, True, "cannot write to /etc/hosts"),
+        ({"flush_s": 3.0}, Check.FLUSH, False, "3000 ms"),
+        ({"time_servers": {"x": False}}, Check.CLOCK, True, "from x"),
+        ({"time_servers": {"x": False, "y": True}}, Check.CLOCK, False, "from x"),
+        ({"time_servers": {"x": False}, "synchronised": True}, Check.CLOCK, False, "from x"),
+        ({"time_servers": {"x": False}, "container": True}, Check.CLOCK, False, "from x"),
+        ({"resolved": None}, Check.DNS, False, "DNS"),
+        ({"default_route": False}, Check.ADDRESS, False, "default route"),
+        (apt(source_errors=("404",), update_fails=True), Check.PACKAGES, True, "404"),
+        (apt(source_errors=("404",), update_fails=True, missing=()), Check.PACKAGES, False, "404"),
+        (apt(source_errors=("silent",), install_error="no curl"), Check.PACKAGES, True, "silent"),
+        (apt(source_errors=("silent",)), Check.PACKAGES, False, "silent"),
+        (apt(install_error="no curl"), Check.PACKAGES, True, "no curl"),
+        (apt(timed_out=True, releases=()), Check.PACKAGES, False, "did not finish"),
+        (apt(releases=(), missing=()), Check.PACKAGES, False, "no source for Debian 13"),
+        (apt(releases=("trixie",)), Check.PACKAGES, False, "security"),
+        (apt(releases=(*PACKAGES.releases, "sid")), Check.PACKAGES, False, "sid"),
+        (apt(unfinished=("vim",)), Check.PACKAGES, False, "interrupted"),
+        (apt(unfinished=("vim",), locked_by="apt"), Check.PACKAGES, False, "in use"),
+        ({"running": ("ufw.service",), "filters": ("ip filter",)}, Check.SERVICES, False, "ufw"),
+        ({"filters": ("inet own",)}, Check.SERVICES, False, "inet own"),
+        ({"failed": ("x.service",)}, Check.SERVICES, False, "x.service"),
+        ({"listeners": (Listener("tcp", 443, "nc", "x.service"),)}, Check.PORTS, True, "443"),
+        (
+            {"listeners": (Listener("tcp", 443, "nc", "x.service"),), "in_the_way": {"x.service": ("443",)}},
+            Check.TAKEOVER,
+            True,
+            "443",
+        ),
+        ({"claimed": {VIP: ("02:00:00:00:00:01",)}}, Check.VIP, True, "in use"),
+        ({"claimed": {ADDRESSES["b"]: ("02:00:00:00:00:01",)}}, Check.ADDRESS, False, "also answers"),
+    ],
+)
+def test_a_mistake_on_a_server_is_named_once(facts: dict[str, Any], check: Check, refuses: bool, words: str) -> None:
+    (found,) = judged(**facts)
+    assert (found.check, found.refuses, found.hosts) == (check, refuses, ("b",))
+    assert words in found.what
+
+
+@pytest.mark.parametrize(
+    ("b", "expected"),
+    [
+        (identity("b", instance="a", machine_id="a"), [(Check.IDENTITY, True)]),
+        (identity("b", machine_id="a"), [(Check.IDENTITY, False)]),
+        (identity("b", architecture="arm64"), [(Check.ARCHITECTURE, True)]),
+        (identity("b", "10.77.0.99/24"), [(Check.ADDRESS, True)]),
+        (identity("b", "10.77.0.12/32"), [(Check.VIP, True)]),
+        (identity("b", "10.77.0.12/24", f"{VIP}/32"), [(Check.VIP, True)]),
+        (identity("b", mtu=1400), [(Check.MTU, False)]),
+    ],
+)
+def test_a_server_that_is_not_what_the_file_says(b: Identity, expected: list[tuple[Check, bool]]) -> None:
+    assert verdicts(judged(b)) == expected
+
+
+@pytest.mark.parametrize(
+    ("database", "memory_bytes", "expected"),
+    [
+        ("{parameters: {shared_buffers: 4GB}}", 4 * GB, [(Check.MEMORY, False)]),
+        ("{engine: galera, buffer_pool: 4gb}", 4 * GB, [(Check.MEMORY, False)]),
+        ("{engine: galera, buffer_pool: 4gb, arbitrator: c}", 480 * MB, []),
+    ],
+)
+def test_memory_is_held_against_what_the_file_gives_away(
+    tmp_path: Path, database: str, memory_bytes: int, expected: list[tuple[Check, bool]]
+) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(f"name: x\nhosts: {json.dumps(ADDRESSES)}\nlayers: {{database: {database}}}\n")
+    assert verdicts(machine.memory(load(file), "c", replace(FIT, memory_bytes=memory_bytes))) == expected
+
+
+def test_the_floating_address_of_a_running_cluster_is_not_in_the_way() -> None:
+    assert judged(first=False, claimed={VIP: ("02:00:00:00:00:01",)}) == ()
+
+
+@pytest.mark.parametrize(
+    ("output", "words"),
+    [
+        (Output(0, UBUNTU), "it runs Ubuntu 22.04.5 LTS, and Holdfast needs Debian 13"),
+        (Output(0, DEBIAN.replace("13", "12")), "Debian GNU/Linux 12"),
+        (Output(0, DEBIAN.replace("systemd=yes\n", "")), "systemd"),
+        (Output(0, DEBIAN.replace("python3=yes\n", "")), "lacks python3"),
+        (Output(0, DEBIAN.replace("True", "")), "standard library"),
+        (Output(0, f"Welcome!\n{DEBIAN}"), "Welcome!"),
+        (Output(1, stderr="sudo: a password is required\n"), "a password is required"),
+    ],
+)
+def test_a_system_that_cannot_be_used_is_refused(output: Output, words: str) -> None:
+    found = system.unusable("a", system.Greeting(output, 0, 0))
+    assert found is not None
+    assert found.refuses
+    assert words in found.what
+
+
+def test_a_look_that_fails_on_another_system_says_so() -> None:
+    def old_python(argv: tuple[str, ...], _stdin: bytes) -> Output:
+        return Output(1, stderr="ImportError: Unpack") if argv == agent.ARGV else Output(0, UBUNTU)
+
+    _, failures = asyncio.run(look(shop(), Fleet({"a": FakeWire("a", old_python)}, {}), {}, frozenset()))
+    assert failures["a"].startswith("a: it runs Ubuntu")
+
+
+@pytest.mark.parametrize(
+    ("asked_s", "answered_s", "expected"),
+    [(1000, 1001, []), (900, 1100, []), (1010, 1011, [False]), (9000, 9001, [True]), (-9001, -9000, [True])],
+)
+def test_a_slow_answer_is_no_wrong_clock(asked_s: float, answered_s: float, expected: list[bool]) -> None:
+    greeting = system.Greeting(Output(0, DEBIAN), asked_s, answered_s)
+    assert system.unusable("a", greeting) is None
+    assert [each.refuses for each in system.clock_offset("a", greeting)] == expected
+
+
+def test_only_new_hosts_are_targets_and_vrrp_is_tried_one_way() -> None:
+    assert {target.host for _, target in network.ways(shop(), "abc", "c")} == {"c"}
+    vrrp = [(source, each.host) for source, each in network.ways(shop(), "abc", "abc") if each.protocol == "vrrp"]
+    assert vrrp == [("a", "b"), ("b", "c"), ("c", "a")]
+
+
+def test_with_wireguard_only_the_tunnel_is_tried_at_the_public_addresses(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    hosts = "{a: 192.0.2.1, b: 198.51.100.2, c: 203.0.113.3}"
+    file.write_text(f"name: x\nwireguard: true\nhosts: {hosts}\nlayers: {{database: {{}}}}\n")
+    found = network.ways(make_design(load(file)), "abc", "c")
+    assert [(source, each.address, each.protocol) for source, each in found] == [
+        ("a", "203.0.113.3", "udp"),
+        ("b", "203.0.113.3", "udp"),
+    ]
+
+
+def reaches(broken: Echo | None = None, protocol: str = "", **route: Any) -> dict[str, Reach]:
+    """Return what hosts find on a sound network, but for the ways to b."""
+
+    def one(source: str) -> Reach:
+        own = [target for each, target in network.ways(shop(), "abc", "abc") if each == source]
+        hit = [each for each in own if each.host == "b" and protocol in ("", each.protocol)]
+        echoes = [(each, broken if broken and each in hit else Echo(each.host, ADDRESSES[source])) for each in own]
+        sound = (
+            Route(host, 1500, 1500, 0.0003, 30, 0) for host in sorted({e.host for e, echo in echoes if echo.host})
+        )
+        return Reach(tuple(echoes), tuple(replace(e, **route) if "b" in (source, e.host) else e for e in sound))
+
+    return {source: one(source) for source in ADDRESSES}
+
+
+def on_the_network(found: dict[str, Reach], spec: Spec | None = None) -> tuple[Obstacle, ...]:
+    return merged(judge_network(spec or shop().spec, {}, found, ()))
+
+
+@pytest.mark.parametrize(
+    ("found", "expected"),
+    [
+        ({}, set()),
+        ({"lost": 1}, set()),
+        ({"broken": Echo(error=NO_ANSWER), "protocol": "udp"}, {(Check.REACH, True)}),
+        ({"broken": Echo(error=NO_ANSWER), "protocol": "vrrp"}, {(Check.VRRP, True)}),
+        ({"broken": Echo(error=NO_ANSWER)}, {(Check.REACH, True)}),
+        ({"broken": Echo("c", "10.77.0.11")}, {(Check.ADDRESS, True)}),
+        ({"broken": Echo("b", "10.77.0.1")}, {(Check.ADDRESS, True)}),
+        ({"passes_bytes": 1400}, {(Check.MTU, True)}),
+        ({"passes_bytes": 1400, "lost": 3}, {(Check.MTU, False), (Check.LOSS, False)}),
+        ({"round_trip_s": 5.0}, {(Check.DELAY, False)}),
+    ],
+)
+def test_a_mistake_in_the_network(found: dict[str, Any], expected: set[tuple[Check, bool]]) -> None:
+    assert set(verdicts(on_the_network(reaches(**found)))) == expected
+
+
+def test_hosts_that_fail_alike_are_named_together() -> None:
+    (found,) = on_the_network(reaches(Echo(error=NO_ANSWER), "udp"))
+    assert found.what.startswith("a, c cannot reach it at 10.77.0.12 on UDP ")
+
+
+def test_a_network_that_drops_the_floating_address() -> None:
+    assert verdicts(network.filtered(VIP, reaches(), dict.fromkeys("abc", ()))) == [(Check.VIP, True)]
+    assert verdicts(network.filtered(VIP, reaches(), {"a": (), "b": (VIP,)})) == []
+    assert verdicts(network.filtered(VIP, reaches(), {})) == []
+
+
+@pytest.mark.parametrize(
+    ("address", "echo", "expected"),
+    [
+        ("203.0.113.2", Echo("b", "192.0.2.9"), []),
+        ("203.0.113.2", Echo("a", "192.0.2.9"), [(Check.ADDRESS, True)]),
+        ("203.0.113.2", Echo(error=NO_ANSWER), [(Check.ADDRESS, False)]),
+        ("10.77.0.12", Echo(error=NO_ANSWER), [(Check.REACH, False)]),
+    ],
+)
+def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[tuple[Check, bool]]) -> None:
+    assert verdicts(network.visitors({"b": identity("b")}, [(Target("b", address, "tcp", 443), echo)])) == expected
+
+
+@pytest.mark.parametrize("protocol", ["tcp", "udp"])
+def test_a_host_echoes_until_it_is_told_to_stop(protocol: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        target = Target("a", "127.0.0.1", protocol, free.getsockname()[1])
+
+    async def tried() -> tuple[Reach, Echo, Echo]:
+        over, prober = asyncio.Event(), Prober(b"token", 20.0)
+
+        async def talk() -> Any:
+            await over.wait()
+            yield b"\n"
+
+        request = {"host": "a", "token": "token", "ports": [(protocol, target.port)]}
+        events = agent.events(LocalWire(), "echo", request, talk())
+        await anext(events)
+        found, (stranger, _) = await prober.reach([target]), await Prober(b"other", 0.2).exchange(target)
+        over.set()
+        assert [event["event"] async for event in events] == ["answer"]
+        return found, stranger, await prober.insist(target)
+
+    found, stranger, afterwards = asyncio.run(tried())
+    assert found.echoes == ((target, Echo("a", "127.0.0.1")),)
+    assert [(each.passes_bytes == each.mtu, each.lost) for each in found.routes] == [(True, 0)]
+    assert (stranger.error, afterwards.error) == (NO_ANSWER, "connection refused")
+
+
+def test_what_apt_says_is_read_without_passwords() -> None:
+    stderr = (
+        "W: Target Packages is configured multiple times\n"
+        "W: Failed to fetch http://me:secret@mirror.example.org/InRelease  Could not resolve\n"
+        "W: Some index files failed to download.\n"
+    )
+    assert sources.errors(stderr) == ("Failed to fetch http://mirror.example.org/InRelease  Could not resolve",)
+    assert sources.releases(["Origin: Debian\nCodename: trixie\n", "Origin: Other\nCodename: noble\n"]) == ("trixie",)
+
+
+def test_only_tables_that_drop_are_filters() -> None:
+    chain = {"family": "inet", "name": "input", "hook": "input"}
+    entries = [{"chain": chain | {"table": name, "policy": name}} for name in ("accept", "drop")]
+    assert gathering.filters(json.dumps({"nftables": [{"metainfo": {}}, *entries]})) == ("inet drop",)
+    assert gathering.filters("") == ()
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    a_shop(tmp_path)
+    return Desk(tmp_path, monkeypatch, capsys)
+
+
+def finding(desk: Desk, *obstacles: Obstacle) -> None:
+    """Make b a new server, in which the preflight finds something."""
+
+    async def examine(*_: object) -> Preflight:
+        return Preflight(("b",), ("a", "c"), obstacles)
+
+    desk.machines["b"].ledger["design"] = ""
+    desk.monkeypatch.setattr(verb, "examine", examine)
+
+
+@pytest.mark.parametrize("words", [("preflight",), ("plan",), ("apply", "-y")])
+def test_a_refusal_stops_everything(desk: Desk, words: tuple[str, ...]) -> None:
+    finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
+    code, printed, said = desk.holdfast(*words)
+    assert code == Exit.UNFIT
+    assert "refused b: it is full" in printed + said
+    assert "→ empty it" in printed + said
+    assert not any(each.done for each in desk.machines.values())
+
+
+def test_warnings_and_what_may_be_taken_over_stop_no_plan(desk: Desk) -> None:
+    finding(desk, refusal(Check.TAKEOVER, "b", "x runs", "stop it"), warning(Check.FLUSH, "b", "slow", "use an SSD"))
+    code, printed, said = desk.holdfast("plan", "-o", "json")
+    assert (code, json.loads(printed)["schema_version"]) == (Exit.OK, 1)
+    assert "warning b: slow" in said
+    assert "x runs" not in said
+
+
+def test_a_running_cluster_is_not_examined(desk: Desk) -> None:
+    desk.monkeypatch.delattr(verb, "examine")
+    assert desk.holdfast("plan")[0] == Exit.OK
