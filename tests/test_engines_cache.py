@@ -257,6 +257,13 @@ def test_the_first_host_leads_when_nobody_knows_anything(tool: Tool) -> None:
     assert tool.follows() == "10.5.0.2"
 
 
+def test_a_single_server_keeps_the_lead_when_others_join(tool: Tool) -> None:
+    tool.facts = replace(tool.facts, data=["10.5.0.2", "10.5.0.1", "10.5.0.3"])
+    tool.servers["10.5.0.3"] = {"role": "master"}
+    assert tool.follows() == "10.5.0.3"
+    assert " 10.5.0.3 " in tool.sentinel_lines()[0]
+
+
 def test_the_newest_epoch_decides(tool: Tool) -> None:
     tool.remember("10.5.0.1", 4)
     tool.tell("10.5.0.2", "10.5.0.3", 5)

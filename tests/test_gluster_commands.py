@@ -52,6 +52,18 @@ def test_the_client_is_restarted_until_it_has_the_folder(path: Path, monkeypatch
         volume.mount("files.service")
 
 
+def test_options_for_replicas_wait_for_the_second_brick(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    options = {"cluster.quorum-type": "auto", "client.ssl": "on"}
+    records.write(facts.FACTS, facts.Facts("uploads", "a", {"a": "1", "b": "2"}, "/brick", "/mounted", options))
+    monkeypatch.setattr(facts, "STATE", path)
+    info = path / "vols/uploads/info"
+    info.parent.mkdir(parents=True)
+    info.write_text("client.ssl=on\nbrick-0=a:-brick\n")
+    assert volume.missing_options() == []
+    info.write_text(f"{info.read_text()}brick-1=b:-brick\n")
+    assert volume.missing_options() == [("cluster.quorum-type", "auto")]
+
+
 def test_only_a_transient_refusal_is_tried_again(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.sleep", lambda _: None)
     once = '[ -e "$0.asked" ] && echo done && exit; touch "$0.asked"; echo {} >&2; exit 1'

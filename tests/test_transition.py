@@ -16,9 +16,11 @@ from holdfast.design.transition import Phase, obstacles, phases_of, sentences
 from holdfast.model.contract import Membership
 from holdfast.model.event import Event
 from holdfast.model.member import Member
+from holdfast.model.parts import Effect, Unit, key_of
 from holdfast.model.spec import Host, Spec
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.plan import saved_plan
+from holdfast.runner.membership import quiet_parts
+from holdfast.runner.plan import Change, saved_plan
 from holdfast.runner.transition import read_layout
 from machine import Machine
 from test_converge import Lab
@@ -58,6 +60,24 @@ def test_a_group_grows_first_and_shrinks_by_minorities(old: str, new: str, dead:
     for name in ("etcd", "postgres"):
         assert ["".join(layout_of(each.after).copies[name]) for each in phases] == groups
     assert not phases or obstacles(phases, frozenset(dead)) == ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["postgres", "galera"])
+def test_one_server_becomes_three_in_one_step(engine: str) -> None:
+    layers = f"database: {{engine: {engine}}}, cache: {{}}, backup: {{to: [{{hosts: [c]}}]}}, {FILES}"
+    (phase,) = way("c", "abc", layers=layers)
+    assert obstacles((phase,), frozenset()) == ()
+    assert {engine, "uploads", "valkey"} <= set(phase.regrouped)
+    assert not phase.leaving
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("grows", [True, False])
+def test_a_single_cache_starts_its_sentinel_before_others_join(grows: bool) -> None:
+    member, sentinel = Member("valkey", "c"), Unit("valkey-sentinel.service")
+    changes = [Change(member, key_of(sentinel), "+", Effect.NONE, "new")]
+    assert (sentinel in quiet_parts(design("abc", "cache: {}"), member, changes, grows)) is grows
 
 
 @pytest.mark.slow

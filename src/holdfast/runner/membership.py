@@ -31,7 +31,8 @@ async def join(ctx: RunContext, phase: Phase) -> None:
     order = [name for stage in design.stages for name in stage]
     for name in (name for name in order if design.components[name].system):
         await converge.apply_component(ctx, name)
-    await _introduce(ctx, (member for name in order for member in design.of(name) if member not in phase.joining))
+    running = (member for name in order for member in design.of(name) if member not in phase.joining)
+    await _introduce(ctx, running, phase.regrouped)
     needed = {
         each.server.component
         for each in design.bindings
@@ -45,23 +46,32 @@ async def join(ctx: RunContext, phase: Phase) -> None:
             await converge.apply_component(ctx, name)
 
 
-async def _introduce(ctx: RunContext, members: Iterable[Member]) -> None:
+async def _introduce(ctx: RunContext, members: Iterable[Member], regrouped: tuple[str, ...]) -> None:
     """Tell running members of the new ones as far as a reload does it: peers let them in, routers can find them."""
     ctx.say("introducing the new members to the running ones")
     changes = await converge.stage_changes(ctx, tuple(each for each in members if each.host in ctx.fleet.wires))
     # Host by host: the others serve as before while one reloads.
     for host in ctx.fleet.wires:
-        own = [(each, quiet_parts(ctx.design, each, found)) for each, found in changes.items() if each.host == host]
+        own = [
+            (each, quiet_parts(ctx.design, each, found, each.component in regrouped))
+            for each, found in changes.items()
+            if each.host == host
+        ]
         await converge.act_on_hosts(ctx, {host: own})
 
 
-def quiet_parts(design: Design, member: Member, changes: Iterable[Change]) -> list[Part]:
-    """Return the changed parts of a member that need a reload at most, and the running units that may get one."""
+def quiet_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:
+    """Return the changed parts of a member that need a reload at most, and the running units that may get one.
+
+    If its group ``grows``, also the units that it has to start: one that was alone had nothing to vote with, and the
+    first to join would wait for a quorum in vain.
+    """
     effects = {change.key: change.effect for change in changes}
 
     def is_quiet(part: Part) -> bool:
         if isinstance(part, Unit):
-            return effects.get(key_of(part), Effect.RELOAD) is Effect.RELOAD
+            effect = effects.get(key_of(part), Effect.RELOAD)
+            return effect is Effect.RELOAD or (grows and part.running and effect is Effect.NONE)
         changed = key_of(part) in effects and effects[key_of(part)] <= Effect.RELOAD
         return changed and isinstance(part, (User, Directory, Certificate, File))
 

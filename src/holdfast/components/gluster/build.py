@@ -137,8 +137,7 @@ def _facts(context: Context) -> str:
         "servers": {host: str(uuid5(NAMESPACE_DNS, f"{host}.{layer.name}.{name}")) for host in layer.hosts},
         "copy": f"{BRICKS}/{layer.name}",
         "mounted": mounted(layer.name),
-        # A site of one server has no replicas, and the engine refuses their options.
-        "options": {key: text for key, text in options.items() if layer.hosts[1:] or not key.startswith("cluster.")},
+        "options": options,
     }
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 

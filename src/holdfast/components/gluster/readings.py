@@ -7,7 +7,7 @@ from holdfast.model.probes import Output, Reading, State
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
-# So many copies must be in reach; with fewer nothing is read or written. (A site of one server has one.)
+# So many copies must be in reach; with fewer nothing is read or written. (A single server has one.)
 MAJORITY = 2
 PAUSED = "healing is paused until the change of hosts is finished: run holdfast apply"
 # So long the folder is not called healthy after an unclean stop; a longer scrub must not hold up repairs.

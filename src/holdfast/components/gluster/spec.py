@@ -38,7 +38,7 @@ def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
         three = ", ".join(spec.spread((), layer.hosts, COPIES))
         hint = f"name three: hosts: [{three}]. Applications on all others use it, too"
         yield Problem(("layers", layer.name), message, hint)
-    elif layer.hosts and len(layer.hosts) < COPIES and not (spec.sites and len(spec.hosts) == 1):
+    elif layer.hosts and len(layer.hosts) < COPIES and len(spec.hosts) > 1:
         yield Problem(("layers", layer.name), message, "two alone could not tell which of them is cut off")
 
 
@@ -73,10 +73,11 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document why there are three copies, and what their backup depends on."""
-    yield Note(
-        Topic.ARCHITECTURE,
+    copied = (
         f"GlusterFS keeps the folder {layer.name} on {COPIES} servers and needs {MAJORITY} of them. Unlike one file "
-        "server, it survives a failure; unlike object storage, it needs no change to the application.",
+        "server, it survives a failure; unlike object storage, it needs no change to the application."
     )
+    alone = f"GlusterFS keeps the folder {layer.name} on one server. Servers that are added later get a copy."
+    yield Note(Topic.ARCHITECTURE, copied if layer.hosts[1:] else alone)
     if spec.of_kind("backup"):
         yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

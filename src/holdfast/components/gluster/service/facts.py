@@ -60,6 +60,11 @@ def brick_files() -> list[Path]:
     return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
 
 
+def is_replicated() -> bool:
+    """Tell whether the volume has several bricks now. With one, the engine refuses all that concerns replicas."""
+    return len(brick_files()) > 1
+
+
 def settings(path: Path) -> dict[str, str]:
     """Return the names and values in a file of the engine; nothing when it is not there."""
     lines = path.read_text().splitlines() if path.exists() else []

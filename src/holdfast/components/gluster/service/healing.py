@@ -9,7 +9,7 @@ from pathlib import Path
 
 from holdfast.host import files
 
-from .facts import STATE, brick_files, facts, gluster, settings, volume_info
+from .facts import STATE, brick_files, facts, gluster, is_replicated, settings, volume_info
 
 OPTION = "cluster.self-heal-daemon"
 INDEX = ".glusterfs/indices/xattrop"
@@ -24,7 +24,8 @@ def pause() -> None:
 
     A new brick would stay empty (glusterfs#1240).
     """
-    gluster("volume", "heal", facts().volume, "disable")
+    if is_replicated():
+        gluster("volume", "heal", facts().volume, "disable")
 
 
 def resume() -> None:
@@ -34,7 +35,7 @@ def resume() -> None:
 
 def is_paused() -> bool:
     """Tell whether the self-heal daemons are stopped."""
-    return volume_info().get(OPTION) == "disable"
+    return is_replicated() and volume_info().get(OPTION) == "disable"
 
 
 def pending_heals(brick: Path) -> int:

@@ -11,7 +11,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within, polls, wait_until
 
 from . import durability, healing
-from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, volume_info
+from .facts import PEERS_TIMEOUT_S, POLL_S, brick_files, facts, gluster, is_replicated, volume_info
 
 # By this attribute the engine recognises a brick. It never starts without: a disk that is not mounted must not
 # look like files that were deleted.
@@ -39,7 +39,19 @@ def is_started() -> bool:
 
 def volume_is_made() -> bool:
     """Tell whether the volume is there, started, and has its options."""
-    return is_started() and facts().options.items() <= volume_info().items()
+    return is_started() and not missing_options()
+
+
+def missing_options() -> list[tuple[str, str]]:
+    """Return the options that the volume can have now, and lacks."""
+    missing = facts().options.items() - volume_info().items()
+    return sorted((name, text) for name, text in missing if is_replicated() or not name.startswith("cluster."))
+
+
+def set_options() -> None:
+    """Set what differs. Raises Failed."""
+    if missing := missing_options():
+        gluster("volume", "set", facts().volume, *(word for option in missing for word in option))
 
 
 def make_volume() -> None:
@@ -49,9 +61,7 @@ def make_volume() -> None:
     wait_for_peers(f"{', '.join(known.servers)} to answer", lambda: bool(brick_hosts()) or reaches(known.servers))
     if not volume_info():
         create()
-    missing = known.options.items() - volume_info().items()
-    if missing:
-        gluster("volume", "set", known.volume, *(word for option in sorted(missing) for word in option))
+    set_options()
     if not is_started():
         gluster("volume", "start", known.volume)
 
@@ -106,6 +116,8 @@ def make_brick() -> None:
     wait_for_peers("the volume of shared files to start", is_started)
     if not has_brick():
         add_brick()
+        # With the second brick, those for replicas are due.
+        set_options()
         print("this server gets all shared files from the others")
     durability.make_synchronous(Path(facts().copy))
     if not brick_is_made():

@@ -130,6 +130,10 @@ class Cache:
         following = re.search(r"^replicaof (\S+) ", text, re.MULTILINE)
         if following and following.group(1) in facts.data:
             return Leadership(0, following.group(1)), "the last one this server followed"
+        # A single server has no sentinel, and need not be the first of the hosts that join it.
+        roles = zip(facts.data, everywhere(self.info, facts.data), strict=True)
+        if leading := [address for address, answer in roles if answer.get("role") == "master"]:
+            return Leadership(0, leading[0]), "it leads already"
         return Leadership(0, facts.data[0]), "the first host, as nobody knows another"
 
     def put(self, path: Path, text: str) -> None:
