@@ -103,7 +103,7 @@ async def _proxied(argv: tuple[str, ...]) -> AsyncIterator[socket.socket]:
         with theirs:
             # A session of its own: after Ctrl-C we still need it, to clean up.
             process = await asyncio.create_subprocess_exec(
-                *argv, stdin=theirs, stdout=theirs, stderr=said, start_new_session=True
+                *argv, stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=said, start_new_session=True
             )
         try:
             yield ours
