@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.announcer.build import settings
-from holdfast.components.announcer.service.announce import last_words, main
+from holdfast.components.announcer.service.announce import main
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
+from holdfast.host.hooks import last_words
 from holdfast.model.announce import Announce
 from holdfast.model.member import Member
 from test_sites import FILE, design, spec_of

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed
+from holdfast.host.hooks import last_words
 from holdfast.host.waiting import holds_within, retried, wait_until
 
 from .hook import Hook
@@ -113,13 +114,6 @@ def pause_s(settings: Settings, failures: int, error: Exception) -> float:
     longest_s = LONGEST_PAUSE_S if settings.provider else LONGEST_PAUSE_OF_HOOK_S
     wished_s = min(error.retry_s, LONGEST_RETRY_AFTER_S) if isinstance(error, Refused) else 0.0
     return max(wished_s, min(longest_s, 1.5 ** min(failures - 1, 20) - 1))
-
-
-def last_words(output: str, key: str) -> str:
-    """Return the last line of an output, without any long word of the key file."""
-    for word in re.findall(r"[\w+/.-]{12,}", key):
-        output = output.replace(word, "***")
-    return output.strip().rpartition("\n")[2][:300]
 
 
 def explained(settings: Settings, error: Exception) -> str:
