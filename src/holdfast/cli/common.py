@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
-from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +15,7 @@ from holdfast.design.bind import BindError
 from holdfast.design.design import Design, make_design
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load, recipe_of, release_of, tree_of
+from holdfast.lab.owner import reached_from_outside
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import PICTURE
 from holdfast.model.recipe import contents
@@ -49,8 +49,6 @@ TakeOverOption = Annotated[
 ]
 
 CLUSTER_FILE = Path("cluster.yaml")
-# No real server has a public address in them (RFC 5737), so a lab may.
-_EXAMPLE_NETWORKS = tuple(map(IPv4Network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24")))
 
 
 def note_newer_source(file: Path, spec: Spec) -> None:
@@ -184,6 +182,7 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     """Return where a host is and with which key it is entered.
 
     From the folder of a lab nothing leads further than to its machines, whatever the file says of real servers.
+    Raises LabError where they cannot be reached.
     """
     folder, server = file.resolve().parent, spec.host(host)
     own = folder / FOLDER / LAB_KEY_FILE
@@ -194,13 +193,9 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     listed = () if key == own and not spec.ssh.key else tuple(spec.ssh.operators.values())
     where = Address(host, server.address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
     if own.exists() or is_lab_copy(file):
-        return replace(where, in_lab=True, name=server.public if _is_imitated(server.public) else "")
+        return replace(where, in_lab=True, name=server.public if reached_from_outside(folder) else "")
     user = spec.ssh.user if spec.ssh.names_user else ""
     return replace(where, user=user, name=server.ssh or server.public, jump=spec.ssh.jump, host_key=server.host_key)
-
-
-def _is_imitated(address: str) -> bool:
-    return bool(address) and any(IPv4Address(address) in network for network in _EXAMPLE_NETWORKS)
 
 
 def is_lab_copy(file: Path) -> bool:

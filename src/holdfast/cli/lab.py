@@ -13,9 +13,13 @@ from holdfast.design.design import Design, plain
 from holdfast.design.lab_copy import rewritten
 from holdfast.design.load import cluster_text
 from holdfast.host import files
+from holdfast.lab import guest
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-from holdfast.lab.owner import lab_name
+from holdfast.lab.owner import lab_name, topology_of
+from holdfast.lab.plan import Topology
+from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
+from holdfast.model.spec import Spec
 from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
 from holdfast.wire.client import asyncssh
@@ -27,11 +31,28 @@ NamesArgument = Annotated[list[str], typer.Argument(help="The names of hosts in 
 def lab_up(
     file: FileOption = CLUSTER_FILE,
     bare: Annotated[bool, typer.Option("--bare", help="Base packages only: apply installs everything.")] = False,
+    network: Annotated[
+        Topology | None, typer.Option("--network", help="Play the network of this kind of provider.")
+    ] = None,
 ) -> None:
     """Make and start one Debian 13 machine for each host; what is there already stays."""
     with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
-        new_lab(file, open_design(file), bare).up()
-    say("Next: holdfast apply")
+        design = open_design(file)
+        lab = new_lab(file, design, bare, network or (Topology.PUBLIC if design.spec.wireguard else None))
+        _refuse_misfit(file, design.spec, lab.plan.topology)
+        lab.up()
+    say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
+
+
+def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
+    """Raise UsageError for a file that would not work on a network, or would reach the provider that is played."""
+    if topology is Topology.PUBLIC and not spec.wireguard:
+        raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
+    if topology is not Topology.PUBLIC and spec.wireguard:
+        raise UsageError(f"{file}: with wireguard, hosts have public addresses only: take --network public")
+    announce = spec.entry.announce
+    if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
+        raise UsageError(f"{file}: the lab would ask the real provider: add `endpoint: {ENDPOINT}` to announce")
 
 
 def lab_copy(
@@ -82,6 +103,15 @@ def lab_shell(
     os.execvp(argv[0], argv)  # noqa: S606
 
 
+def lab_outside(
+    command: Annotated[list[str] | None, typer.Argument(help="A command instead of a shell, after --.")] = None,
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Open a shell where the operator and the customers are. Only from there is a provider's lab reached."""
+    argv = lab_of(file, open_design(file)).outside_argv(command or [os.environ.get("SHELL", "sh")])
+    os.execvp(argv[0], argv)  # noqa: S606
+
+
 def lab_heal(file: FileOption = CLUSTER_FILE) -> None:
     """Undo every fault that a drill left active in the lab. Machines that are off stay off."""
     lab = lab_of(file, open_design(file))
@@ -105,30 +135,37 @@ def _are(names: list[str]) -> str:
     return f"{', '.join(names)} {'are' if names[1:] else 'is'}"
 
 
-def new_lab(file: Path, design: Design, bare: bool = False) -> Lab:
+def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
     """Return the lab of a design, to be made or started; the SSH key of its machines is made on first use."""
     path = _key_file(file)
     if not path.exists():
         private_folder(path.parent)
         key = asyncssh.generate_private_key("ssh-ed25519", comment="holdfast-lab")
         files.replace(path.resolve(), key.export_private_key("openssh"), 0o600)
-    return lab_of(file, design, bare)
+    return lab_of(file, design, bare, topology)
 
 
-def lab_of(file: Path, design: Design, bare: bool = False) -> Lab:
-    """Return the lab of the folder of a cluster file; nothing is made by asking for it."""
+def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
+    """Return the lab of the folder of a cluster file; nothing is made by asking for it.
+
+    Without a topology it has the one that it was made with.
+    """
     spec, folder, path = design.spec, file.resolve().parent, _key_file(file)
     key = asyncssh.read_private_key(path).export_public_key("openssh").decode().strip() if path.exists() else ""
+    name = lab_name(spec.name, folder, key)
+    topology = topology or topology_of(name)
+    plain_lab = topology is Topology.PLAIN
     plan = LabPlan(
-        name=lab_name(spec.name, folder, key),
+        name=name,
         network=str(spec.network),
-        machines=tuple(MachinePlan(host.name, host.address) for host in spec.hosts),
-        packages=() if bare else design.packages(),
+        machines=tuple(MachinePlan(host.name, host.address, "" if plain_lab else host.public) for host in spec.hosts),
+        packages=(*(() if bare else design.packages()), *(() if plain_lab else guest.PACKAGES)),
         authorized_key=key,
         reserved=tuple(each.entry.vip for each in spec.by_site if each.entry.vip),
         other_networks=tuple(str(each.network) for each in spec.sites[1:]),
         folder=str(folder),
         commands=() if bare else design.commands_ahead(),
+        topology=topology,
     )
     return Lab(plan, say)
 

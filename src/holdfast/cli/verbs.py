@@ -263,7 +263,11 @@ VERBS = {
     "lab up": Verb(
         PROVE,
         "Make and start the machines.",
-        ("sudo holdfast lab up", "sudo holdfast lab up --bare    # apply installs everything, as on new servers"),
+        (
+            "sudo holdfast lab up",
+            "sudo holdfast lab up --bare              # apply installs everything, as on new servers",
+            "sudo holdfast lab up --network routed    # the network of a cloud, with you outside",
+        ),
     ),
     "lab copy": Verb(PROVE, "Copy the cluster file for a lab beside production.", ("holdfast lab copy ../trial",)),
     "lab down": Verb(PROVE, "Remove the machines and every trace of them.", ("sudo holdfast lab down",)),
@@ -272,6 +276,11 @@ VERBS = {
         PROVE,
         "Enter a machine as root, without SSH.",
         ("sudo holdfast lab shell a", "sudo holdfast lab shell a -- journalctl -b"),
+    ),
+    "lab outside": Verb(
+        PROVE,
+        "Go where the operator and the customers are, when the lab plays a provider.",
+        ("sudo holdfast lab outside", "sudo holdfast lab outside -- holdfast apply"),
     ),
     "lab heal": Verb(PROVE, "Undo every fault that a drill left active.", ("sudo holdfast lab heal",)),
     "lab power": Verb(PROVE, "The power switch of each machine."),

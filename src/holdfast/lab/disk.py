@@ -43,8 +43,10 @@ if [ ! -d "$1/disk/upper" ]; then
   sync --file-system "$1/disk"
   mv "$1/disk/new" "$1/disk/upper"
 fi
-mkdir -p "$1/disk/upper/etc/systemd/network"
-cp -a "$1/upper/etc/systemd/network/10-host0.network" "$1/disk/upper/etc/systemd/network/"
+if [ -d "$1/upper/etc/systemd/network" ]; then
+  mkdir -p "$1/disk/upper/etc/systemd/network"
+  cp -a "$1/upper/etc/systemd/network/10-host0.network" "$1/disk/upper/etc/systemd/network/"
+fi
 cp -a --remove-destination "$1/upper/etc/resolv.conf" "$1/disk/upper/etc/resolv.conf"
 sync --file-system "$1/disk"
 shift

@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Sequence
 
-from holdfast.lab import disk, freezer, memory, partitions, power_on, slow_disk, slow_link
+from holdfast.lab import disk, freezer, memory, partitions, slow_disk, slow_link
 from holdfast.lab.computer import attempt, lab_obstacle, module_argv
 from holdfast.lab.partitions import Cut
-from holdfast.lab.plan import LabPlan, machine_of
+from holdfast.lab.plan import LabPlan, machine_of, plan_text
 from holdfast.lab.processes import directory
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
@@ -33,7 +33,7 @@ class LabHypervisor:
             machine_of(self.plan, host)
         name, who = self.plan.name, f"{', '.join(hosts)} {'have' if hosts[1:] else 'has'}"
         shown = Evidence(module_argv("power", "show", name, *hosts), _said("off", f"{who} no process and no cable"))
-        heal = module_argv("power_on", power_on.plan_text(self.plan), *hosts)
+        heal = module_argv("power_on", plan_text(self.plan), *hosts)
         return _injection(module_argv("power", "off", name, *hosts), heal, shown)
 
     def freeze(self, host: str) -> Injection:
@@ -65,12 +65,15 @@ class LabHypervisor:
         return _cut(partitions.lose(self.plan, hosts, percent))
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
-        """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``."""
+        """Delay every frame to and from a host by ``delay_ms``, more or less up to ``jitter_ms``.
+
+        Of two cards, only the private one is delayed.
+        """
         machine_of(self.plan, host)
-        name = self.plan.name
-        shown = Evidence(slow_link.argv("show", name, host), _delayed)
-        inject = slow_link.argv("start", name, host, delay_ms, jitter_ms)
-        return _injection(inject, slow_link.argv("stop", name, host), shown)
+        name, there = self.plan.name, partitions.place_of(self.plan)
+        shown = Evidence((*there, *slow_link.argv("show", name, host)), _delayed)
+        inject = (*there, *slow_link.argv("start", name, host, delay_ms, jitter_ms))
+        return _injection(inject, (*there, *slow_link.argv("stop", name, host)), shown)
 
     def slow_disk(self, host: str, writes_per_s: int) -> Injection:
         """Let few writes a second reach a machine's disk; reading is as quick as before."""

@@ -5,7 +5,7 @@ import os
 import shutil
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
 from holdfast.lab import (
@@ -14,12 +14,15 @@ from holdfast.lab import (
     image,
     machine,
     memory,
+    namespaces,
     network,
     owner,
     partitions,
     power,
+    provider,
     slow_disk,
     slow_link,
+    topology,
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
@@ -48,11 +51,13 @@ class Lab:
     def up(self) -> None:
         """Make and start what is missing, and wait until every machine answers SSH."""
         started = time.monotonic()
+        if self.plan.plays_provider:
+            topology.check(self.plan)
         with self._locked():
-            network.refuse_overlap(self.plan)
+            network.refuse_overlap(topology.uplink(self.plan) if self.plan.plays_provider else self.plan)
             self._record()
             self._heal()
-            network.ensure(self.plan, self._say)
+            self._ensure_network()
             self._warn()
             self._create_missing()
             self._start_missing(self.plan.machines)
@@ -62,11 +67,14 @@ class Lab:
     def down(self) -> None:
         """Stop and remove everything of this lab; the image stays for the next one."""
         name = self.plan.name
+        if namespaces.is_current(namespaces.outside(name)):
+            raise LabError("this is the lab's outside, which cannot remove itself: leave its shell first")
         with self._locked():
             self._heal()
             power.cut(name, machine.names(name))
             disk.wait_released(name)
             machine.remove_cgroups(name)
+            provider.remove(name)
             network.remove(name, self._say)
             if self._place().exists():
                 shutil.rmtree(self._place())
@@ -93,7 +101,7 @@ class Lab:
         """Start machines on the disks they had, and wait until they answer SSH."""
         machines = [self._existing(name) for name in names]
         with self._locked():
-            network.ensure(self.plan, self._say)
+            self._ensure_network()
             self._start_missing(machines)
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
@@ -104,6 +112,21 @@ class Lab:
         enter = ["nsenter", f"--target={found.init}", *NAMESPACES, "--root", "--wd"]
         clean = ["env", "-i", *MACHINE_ENVIRONMENT, f"TERM={os.environ.get('TERM', 'dumb')}"]
         return [*enter, "--", *clean, *(command or ("bash", "--login"))]
+
+    def outside_argv(self, command: Sequence[str]) -> list[str]:
+        """The command that runs another one where the operator and the customers are; in a plain lab, that one."""
+        require_lab()
+        if not machine.names(self.plan.name):
+            raise LabError("there is no lab yet: holdfast lab up")
+        there = namespaces.on_network(namespaces.outside(self.plan.name)) if self.plan.plays_provider else ()
+        return [*there, *command]
+
+    def outside(self) -> AbstractContextManager[None]:
+        """Put this thread where the operator and the customers are, see `namespaces.entered`."""
+        return namespaces.entered(namespaces.outside(self.plan.name)) if self.plan.plays_provider else nullcontext()
+
+    def _ensure_network(self) -> None:
+        (provider if self.plan.plays_provider else network).ensure(self.plan, self._say)
 
     def _heal(self) -> None:
         name, hosts = self.plan.name, machine.names(self.plan.name)
@@ -130,8 +153,8 @@ class Lab:
         note = self._place() / "lab.json"
         before: dict[str, str] = {}
         if note.exists() and (made := machine.names(self.plan.name)):
-            # A machine gets its address when it starts.
-            on = running(self.plan.name)
+            # A machine gets its address when it starts; at a provider, when it is made.
+            on = made if self.plan.plays_provider else running(self.plan.name)
             off = {f"machine {name}" for name in made if name not in on}
             before = {what: text for what, text in json.loads(note.read_text()).items() if what not in off}
             refuse_change(self.plan.name, before, layout(self.plan))
@@ -153,21 +176,22 @@ class Lab:
             if not self.plan.authorized_key:
                 raise LabError("new machines need an SSH key that opens them")
             for one in missing:
-                machine.create(self.plan.name, one.name, name, self.plan.authorized_key)
+                machine.create(self.plan, one, name)
 
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
         """Start those that are off, then wait until all of them answer SSH."""
         on = running(self.plan.name)
         for one in dict.fromkeys(machines):
             if one.name not in on:
-                self._say(f"starting {one.name} ({one.address})")
+                self._say(f"starting {one.name} ({one.public or one.address})")
                 machine.start(self.plan, one)
-        self._wait_ready(machines)
+        with self.outside():
+            self._wait_ready(machines)
 
     def _wait_ready(self, machines: Sequence[MachinePlan]) -> None:
         started = time.monotonic()
         waiting = list(machines)
-        while waiting := [one for one in waiting if not machine.answers_ssh(one.address)]:
+        while waiting := [one for one in waiting if not machine.answers_ssh(one.public or one.address)]:
             self._check_alive(waiting, time.monotonic() - started)
             time.sleep(POLL_S)
 
@@ -175,7 +199,8 @@ class Lab:
         on = running(self.plan.name)
         dead = [one for one in waiting if one.name not in on]
         for one in dead or (waiting if waited_s > READY_WITHIN_S else []):
-            why = "died while starting" if dead else f"does not answer SSH at {one.address} after {waited_s:.0f} s"
+            address = one.public or one.address
+            why = "died while starting" if dead else f"does not answer SSH at {address} after {waited_s:.0f} s"
             tail = machine.console_tail(self.plan.name, one.name)
             raise LabError(f"machine {one.name} {why}; the end of its console:\n{tail}")
 

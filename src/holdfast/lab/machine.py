@@ -9,7 +9,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from holdfast.lab import disk, image, memory, network
+from holdfast.lab import disk, guest, image, memory, namespaces, network, topology
 from holdfast.lab.computer import LABS, MOUNT_CGROUPS, PRIVATE_MOUNTS, detach, run, systemd_host
 from holdfast.lab.plan import (
     LabError,
@@ -17,7 +17,6 @@ from holdfast.lab.plan import (
     MachinePlan,
     bridge_name,
     gateway,
-    link_name,
     machine_id,
     network_of,
     prefix_length,
@@ -47,6 +46,19 @@ fi
 shift 5
 exec "$@"
 """
+
+# Runs in a network namespace of its own, so the machine's cables end with the machine.
+# Arguments: the provider's namespace, lines for `ip` here and there, then the command to become.
+PLUG_IN = """
+set -eu
+echo "$2" | ip -batch -
+echo "$3" | ip -netns "$1" -batch -
+shift 3
+exec "$@"
+"""
+
+# Without the first option, the machine may configure neither its cards nor their settings.
+OWN_NETWORK = ("--private-network", "--network-namespace-path=/proc/self/ns/net")
 
 # Arguments: the cgroup to remove with all below it. A process that is ending has lost its command line, by which
 # machines are recognised, a moment before it leaves its cgroup: wait for that, 5 s at most.
@@ -87,9 +99,10 @@ def names(lab: str) -> list[str]:
     return sorted(path.name for path in (LABS / lab / "machines").glob("*") if not path.name.startswith("."))
 
 
-def create(lab: str, host: str, image_name: str, authorized_key: str) -> None:
+def create(plan: LabPlan, machine: MachinePlan, image_name: str) -> None:
     """Make the machine's disk with its identity: all of it or nothing."""
-    place = directory(lab, host)
+    host = machine.name
+    place = directory(plan.name, host)
     draft = place.with_name(f".{host}.tmp")
     shutil.rmtree(draft, ignore_errors=True)
     upper = draft / "upper"
@@ -100,13 +113,23 @@ def create(lab: str, host: str, image_name: str, authorized_key: str) -> None:
     _write(draft / "image", image_name)
     _write(upper / "etc/machine-id", secrets.token_hex(16) + "\n")
     _write(upper / "etc/hostname", host + "\n")
-    _write(upper / "root/.ssh/authorized_keys", authorized_key.strip() + "\n", 0o600)
+    _write(upper / "root/.ssh/authorized_keys", plan.authorized_key.strip() + "\n", 0o600)
     _write(upper / "etc/containers/containers.conf.d/lab.conf", CONTAINERS_FILE.format(*_most()))
     private, public = _host_key()
     _write(upper / f"{HOST_KEY}.pub", f"{public} root@{host}\n")
     _write(upper / HOST_KEY, private, 0o600)
+    if plan.plays_provider:
+        _provision(upper, plan, machine)
     disk.make(draft)
     draft.rename(place)
+
+
+def _provision(upper: Path, plan: LabPlan, machine: MachinePlan) -> None:
+    for path, text in guest.files(plan, machine).items():
+        _write(upper / path, text, 0o600)
+    for path, target in guest.links(plan).items():
+        _make_directory((upper / path).parent)
+        (upper / path).symlink_to(target)
 
 
 def _most() -> list[int]:
@@ -141,14 +164,26 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
     name = (place / "image").read_text()
     if not image.is_built(name):
         raise LabError(f"machine {machine.name}: its image {name} was removed; lab down, then up")
-    network.remove_link(link_name(plan.name, machine.name))
-    _write(place / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
+    network.remove_cables(plan.name, [machine.name])
+    if plan.plays_provider:
+        nspawn = [*_cabled(plan, machine), *nspawn_argv(plan.name, machine.name, cabled=True)]
+    else:
+        _write(place / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
+        nspawn = nspawn_argv(plan.name, machine.name)
     _write(place / "upper/etc/resolv.conf", network.resolv_conf())
-    command = [*_launcher(plan.name, machine.name, name), *nspawn_argv(plan.name, machine.name)]
+    command = [*_launcher(plan.name, machine.name, name), *nspawn]
     if systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])
     else:
         detach(command)
+
+
+def _cabled(plan: LabPlan, machine: MachinePlan) -> list[str]:
+    """The words before a command that needs a network of its own, with the machine's cards."""
+    there, own = namespaces.provider(plan.name), topology.cards(plan, machine)
+    made = (f"link add {one.name} address {one.mac} type veth peer name {one.link} netns {there}" for one in own)
+    plugged = (f"link set {one.link} mtu {one.mtu} master {one.bridge} up" for one in own)
+    return ["unshare", "--net", "--", "sh", "-c", PLUG_IN, "holdfast-lab", there, "\n".join(made), "\n".join(plugged)]
 
 
 def _network_file(plan: LabPlan, machine: MachinePlan) -> str:
@@ -168,8 +203,8 @@ def _launcher(lab: str, host: str, image_name: str) -> list[str]:
     return [*accounted, *PRIVATE_MOUNTS, *disk.launcher(place), "sh", "-c", LAUNCH, "holdfast-lab", *arguments]
 
 
-def nspawn_argv(lab: str, host: str) -> list[str]:
-    """The command that is the machine."""
+def nspawn_argv(lab: str, host: str, cabled: bool = False) -> list[str]:
+    """The command that is the machine. ``cabled``: it is started in a network namespace that has its cards."""
     return [
         "systemd-nspawn",
         f"--directory={directory(lab, host) / 'root'}",
@@ -180,7 +215,7 @@ def nspawn_argv(lab: str, host: str) -> list[str]:
         "--register=no",
         "--keep-unit",
         "--settings=no",
-        f"--network-bridge={bridge_name(lab)}",
+        *(OWN_NETWORK if cabled else (f"--network-bridge={bridge_name(lab)}",)),
         "--capability=CAP_IPC_LOCK",
         # The kernel makes no overlay over another one, and containers are overlays. Files that servers share have
         # attributes that an overlay keeps for itself.

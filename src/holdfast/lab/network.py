@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.lab import router
+from holdfast.lab import namespaces, router
 from holdfast.lab.computer import LABS, LINKS, STATE, Say, attempt, locked, program, run
 from holdfast.lab.owner import folder_of
 from holdfast.lab.plan import (
@@ -15,8 +15,10 @@ from holdfast.lab.plan import (
     bridge_mac,
     bridge_name,
     gateway,
+    link_name,
     networks,
     prefix_length,
+    public_link_name,
     router_name,
     table_name,
 )
@@ -49,9 +51,23 @@ def remove(lab: str, say: Say) -> None:
             _restore_forwarding()
 
 
-def unplug(names: Sequence[str]) -> None:
-    """Take network interfaces down, all within a millisecond or so; deleting one takes far longer."""
-    attempt(["ip", "-force", "-batch", "-"], "".join(f"link set {name} down\n" for name in names))
+def unplug(lab: str, hosts: Sequence[str]) -> None:
+    """Take the cables of machines down, all within a millisecond or so; deleting one takes far longer."""
+    _with_cables(lab, hosts, "link set {} down\n")
+
+
+def remove_cables(lab: str, hosts: Sequence[str]) -> None:
+    """Delete what is there of the cables of machines."""
+    if namespaces.at_cables(lab):
+        _with_cables(lab, hosts, "link delete {}\n")
+    for host in hosts:
+        remove_link(link_name(lab, host))
+
+
+def _with_cables(lab: str, hosts: Sequence[str], line: str) -> None:
+    there = namespaces.at_cables(lab)
+    ends = [name(lab, host) for host in hosts for name in ((link_name, public_link_name) if there else (link_name,))]
+    attempt([*there, "ip", "-force", "-batch", "-"], "".join(map(line.format, ends)))
 
 
 def remove_link(name: str) -> None:

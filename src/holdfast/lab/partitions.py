@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 
+from holdfast.lab import namespaces, topology
 from holdfast.lab.computer import attempt, run
 from holdfast.lab.plan import (
     LabError,
@@ -15,6 +16,7 @@ from holdfast.lab.plan import (
     link_name,
     machine_of,
     network_of,
+    public_link_name,
     short_hash,
 )
 from holdfast.lab.plan import table_name as lab_table
@@ -38,11 +40,15 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """One nft table that drops frames; its name follows from the lab and from what it drops."""
+    """One nft table that drops frames; its name follows from the lab and from what it drops.
+
+    ``place``: the words before its commands, see `place_of`.
+    """
 
     lab: str
     what: str
     rules: Rules = field(default_factory=Rules)
+    place: tuple[str, ...] = ()
 
     @property
     def table(self) -> str:
@@ -52,27 +58,32 @@ class Cut:
     @property
     def inject(self) -> tuple[str, ...]:
         """The command that puts it in force, at once and as a whole."""
-        return ("nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._text()}")
+        return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n{self._text()}")
 
     @property
     def tried(self) -> tuple[str, ...]:
         """The command that lets the kernel judge it, without putting it in force and without a trace."""
         # A table deleted and made again in one refused transaction is listed for a moment, as if it were in force.
-        return ("nft", "--check", self._text())
+        return (*self.place, "nft", "--check", self._text())
 
     @property
     def heal(self) -> tuple[str, ...]:
         """The command that removes it, whether it is there or not."""
-        return ("nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
+        return (*self.place, "nft", f"table bridge {self.table}\ndelete table bridge {self.table}\n")
 
     @property
     def evidence(self) -> Evidence:
         """What shows that frames were really dropped."""
-        return Evidence(("nft", "-j", "list", "table", "bridge", self.table), frames_dropped)
+        return Evidence((*self.place, "nft", "-j", "list", "table", "bridge", self.table), frames_dropped)
 
     def _text(self) -> str:
         chains = ((FORWARD, self.rules.forward), (INPUT, self.rules.input), (OUTPUT, self.rules.output))
         return f"table bridge {self.table} {{\n{''.join(_chain(name, rules) for name, rules in chains if rules)}}}\n"
+
+
+def place_of(plan: LabPlan) -> tuple[str, ...]:
+    """The words before a command that works on the bridges of a lab."""
+    return namespaces.at_provider(plan.name) if plan.plays_provider else ()
 
 
 def fault_prefix(lab: str) -> str:
@@ -82,10 +93,11 @@ def fault_prefix(lab: str) -> str:
 
 def remove_all(lab: str) -> list[str]:
     """Remove all fault tables of a lab; return a word for each. Raises LabError."""
+    there = namespaces.at_cables(lab)
     # A kernel without tables for bridges has none of ours.
-    found = fault_tables(lab, attempt(["nft", "list", "tables", "bridge"]).stdout)
+    found = fault_tables(lab, attempt([*there, "nft", "list", "tables", "bridge"]).stdout)
     for name in found:
-        run(["nft", "delete", "table", "bridge", name])
+        run([*there, "nft", "delete", "table", "bridge", name])
     return [f"dropped frames ({name})" for name in found]
 
 
@@ -114,15 +126,18 @@ def cut(plan: LabPlan, directions: Sequence[tuple[str, str]]) -> Cut:
     rules = Rules()
     for source, target in sorted(set(directions)):
         rules += _dropped(plan, source, target)
-    return Cut(plan.name, f"cut {sorted(set(directions))}", rules)
+    return Cut(plan.name, f"cut {sorted(set(directions))}", rules, place_of(plan))
 
 
 def _dropped(plan: LabPlan, source: str, target: str) -> Rules:
     if source and target:
         one, other = machine_of(plan, source), machine_of(plan, target)
+        bridged = Rules(forward=(f"{_from(plan, one)} {_to(plan, other)} counter drop",))
+        if plan.plays_provider:
+            return bridged + _dropped_by_provider(plan, one, other)
         if network_of(plan, one) != network_of(plan, other):
             return _dropped_behind_router(plan, one, other)
-        return Rules(forward=(f"{_from(plan, one)} {_to(plan, other)} counter drop",))
+        return bridged
     return _outward(plan, machine_of(plan, source)) if source else _inward(plan, machine_of(plan, target))
 
 
@@ -131,6 +146,14 @@ def _dropped_behind_router(plan: LabPlan, source: MachinePlan, target: MachinePl
     floating = [each for each in plan.reserved if IPv4Address(each) in IPv4Network(network_of(plan, source))]
     senders = ", ".join((source.address, *floating))
     return Rules(output=(f"{_to(plan, target)} ip saddr {{ {senders} }} counter drop",))
+
+
+def _dropped_by_provider(plan: LabPlan, source: MachinePlan, target: MachinePlan) -> Rules:
+    """On its way to the router and from it: either end may use a floating address."""
+    return Rules(
+        input=(f"{_from(plan, source)} ip daddr {_addresses(plan, target)} counter drop",),
+        output=(f"{_to(plan, target)} ip saddr {_addresses(plan, source)} counter drop",),
+    )
 
 
 def _outward(plan: LabPlan, *machines: MachinePlan, match: str = "") -> Rules:
@@ -148,7 +171,7 @@ def silence(plan: LabPlan, host: str) -> Cut:
     """Drop everything that a machine sends and gets, our own SSH included."""
     machine = machine_of(plan, host)
     outward, inward = f"{_from(plan, machine)} counter drop", f"{_to(plan, machine)} counter drop"
-    return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)))
+    return Cut(plan.name, f"silence {host}", Rules((outward, inward), (outward,), (inward,)), place_of(plan))
 
 
 def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
@@ -163,26 +186,38 @@ def lose(plan: LabPlan, hosts: Sequence[str], percent: int) -> Cut:
     sent, got = _outward(plan, *machines, match=share), _inward(plan, *machines, match=share)
     from_others = tuple(f"iifname != {_links(plan, *machines)} {rule}" for rule in got.forward)
     rules = Rules(sent.forward + from_others, sent.input, got.output)
-    return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules)
+    return Cut(plan.name, f"lose {sorted(hosts)} {percent}", rules, place_of(plan))
 
 
 def _ssh_in(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
     """Answers to our SSH, and what says where the machine's own address is; never any other address."""
-    origin, here = machine.address, gateway(plan, network_of(plan, machine))
+    origin, (here, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _from(plan, machine)
     return (
         f"{link} ip saddr {origin} ip daddr {here} tcp sport 22 accept",
-        f"{link} arp saddr ip {origin} arp daddr ip {here} accept",
+        f"{link} arp saddr ip {origin} arp daddr ip {router} accept",
     )
 
 
 def _ssh_out(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
-    target, here = machine.address, gateway(plan, network_of(plan, machine))
+    target, (here, router) = _addresses(plan, machine), _operator_and_router(plan, machine)
     link = _to(plan, machine)
     return (
         f"{link} ip saddr {here} ip daddr {target} tcp dport 22 accept",
-        f"{link} arp saddr ip {here} arp daddr ip {target} accept",
+        f"{link} arp saddr ip {router} arp daddr ip {target} accept",
     )
+
+
+def _addresses(plan: LabPlan, machine: MachinePlan) -> str:
+    return f"{{ {', '.join(topology.addresses_of(plan, machine))} }}" if plan.plays_provider else machine.address
+
+
+def _operator_and_router(plan: LabPlan, machine: MachinePlan) -> tuple[str, str]:
+    """Where our SSH comes from, and the machine's neighbour that hands it on."""
+    if plan.plays_provider:
+        return topology.OUTSIDE, topology.cards(plan, machine)[0].gateway
+    here = gateway(plan, network_of(plan, machine))
+    return here, here
 
 
 def _from(plan: LabPlan, *machines: MachinePlan) -> str:
@@ -194,6 +229,7 @@ def _to(plan: LabPlan, *machines: MachinePlan) -> str:
 
 
 def _links(plan: LabPlan, *machines: MachinePlan) -> str:
-    """Both plugs that a machine may have in the bridge: its cable, or the end of a slow one (`slow_link`)."""
-    ends = (name(plan.name, each.name) for each in machines for name in (link_name, delayed_link_name))
+    """All plugs that a machine may have in a bridge: its cables, or the end of a slow one (`slow_link`)."""
+    names = (link_name, delayed_link_name, *((public_link_name,) if plan.plays_provider else ()))
+    ends = (name(plan.name, each.name) for each in machines for name in names)
     return "{ " + ", ".join(f'"{end}"' for end in ends) + " }"

@@ -3,8 +3,10 @@
 import hashlib
 import ipaddress
 import itertools
+import json
 import re
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, replace
+from enum import StrEnum
 from typing import Literal
 
 from holdfast.model.errors import KnownError
@@ -13,6 +15,8 @@ from holdfast.model.errors import KnownError
 LAB_NAME = re.compile(r"[a-z][a-z0-9-]{0,39}")
 HOST_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 IMAGE_NAME_LENGTH = 16
+# The key of a layout that holds the topology.
+TOPOLOGY = "topology"
 
 Power = Literal["on", "off", "absent"]
 
@@ -21,12 +25,24 @@ class LabError(KnownError):
     """The lab could not do what was asked; the message says what failed, why, and what to try."""
 
 
+class Topology(StrEnum):
+    """The network of a lab: one bridge with this computer in it, or that of a provider (`lab/topology.py`)."""
+
+    PLAIN = "plain"
+    ROUTED = "routed"
+    ANCHOR = "anchor"
+    NAT = "nat"
+    LAYER2 = "layer2"
+    PUBLIC = "public"
+
+
 @dataclass(frozen=True, slots=True)
 class MachinePlan:
-    """One machine: its host name and its IPv4 address, as the spec has them."""
+    """One machine: its host name and its IPv4 addresses, as the spec has them. A plain lab has no ``public`` one."""
 
     name: str
     address: str
+    public: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +62,12 @@ class LabPlan:
     folder: str = ""
     commands: tuple[tuple[str, ...], ...] = ()
     other_networks: tuple[str, ...] = ()
+    topology: Topology = Topology.PLAIN
+
+    @property
+    def plays_provider(self) -> bool:
+        """Whether its network is a provider's, with the operator outside."""
+        return self.topology is not Topology.PLAIN
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +78,19 @@ class MachineState:
     address: str
     power: Power
     pid: int | None
+
+
+def plan_text(plan: LabPlan) -> str:
+    """The part of a plan that machines need which are made already, as JSON."""
+    return json.dumps(asdict(replace(plan, packages=())), separators=(",", ":"))
+
+
+def plan_of(text: str) -> LabPlan:
+    """The plan that `plan_text` wrote."""
+    fields = json.loads(text)
+    fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
+    machines = tuple(MachinePlan(**one) for one in fields["machines"])
+    return LabPlan(**fields | {"machines": machines, "topology": Topology(fields["topology"])})
 
 
 def short_hash(text: str) -> str:
@@ -86,6 +121,11 @@ def machine_id(lab: str, host: str) -> str:
 def link_name(lab: str, host: str) -> str:
     """This computer's end of the machine's network cable."""
     return f"vb-{machine_id(lab, host)}"
+
+
+def public_link_name(lab: str, host: str) -> str:
+    """The provider's end of the cable to a machine's public card, where it has a private one too."""
+    return f"vo-{machine_id(lab, host)}"
 
 
 def delayed_link_name(lab: str, host: str) -> str:
@@ -119,8 +159,10 @@ def networks(plan: LabPlan) -> tuple[str, ...]:
 
 def network_of(plan: LabPlan, machine: MachinePlan) -> str:
     """The network that a machine is in. Raises LabError when it is in none."""
+    address = ipaddress.IPv4Address(machine.address)
     for network in networks(plan):
-        if machine.address in map(str, parse_network(network).hosts()):
+        parsed = parse_network(network)
+        if parsed.network_address < address < parsed.broadcast_address:
             return network
     known = " or ".join(networks(plan))
     raise LabError(f"machine {machine.name}: {machine.address} is no host address of network {known}")
@@ -129,7 +171,7 @@ def network_of(plan: LabPlan, machine: MachinePlan) -> str:
 def gateway(plan: LabPlan, network: str = "") -> str:
     """The first free address of a network, by default of the first one. Raises LabError when there is none."""
     network = network or plan.network
-    taken = {machine.address for machine in plan.machines} | set(plan.reserved)
+    taken = {each for machine in plan.machines for each in (machine.address, machine.public)} | set(plan.reserved)
     for host in ipaddress.IPv4Network(network).hosts():
         if str(host) not in taken:
             return str(host)
@@ -138,9 +180,9 @@ def gateway(plan: LabPlan, network: str = "") -> str:
 
 def layout(plan: LabPlan) -> dict[str, str]:
     """What cannot change while the lab is there: its network and every machine's address."""
-    machines = {f"machine {machine.name}": machine.address for machine in plan.machines}
+    machines = {f"machine {one.name}": " and ".join(filter(None, (one.address, one.public))) for one in plan.machines}
     others = {f"network {number}": network for number, network in enumerate(plan.other_networks, 2)}
-    return {"network": plan.network, "gateway": gateway(plan), **others, **machines}
+    return {TOPOLOGY: plan.topology, "network": plan.network, "gateway": gateway(plan), **others, **machines}
 
 
 def refuse_change(lab: str, before: dict[str, str], now: dict[str, str]) -> None:
@@ -171,8 +213,8 @@ def check(plan: LabPlan) -> None:
     for one, other in itertools.combinations(map(parse_network, networks(plan)), 2):
         if one.overlaps(other):
             raise LabError(f"networks {one} and {other} overlap: give each site a network of its own")
-    _check_unique([machine.name for machine in plan.machines], "machine name")
-    _check_unique([machine.address for machine in plan.machines], "address")
+    check_unique([machine.name for machine in plan.machines], "machine name")
+    check_unique([machine.address for machine in plan.machines], "address")
     for machine in plan.machines:
         _check_machine(plan, machine)
     if "\n" in plan.authorized_key.strip():
@@ -189,7 +231,8 @@ def parse_network(text: str) -> ipaddress.IPv4Network:
         raise LabError(f"network {text!r} is no IPv4 network ({error}): write it like 10.77.0.0/24") from None
 
 
-def _check_unique(values: list[str], what: str) -> None:
+def check_unique(values: list[str], what: str) -> None:
+    """Raise LabError when a value is there twice."""
     for value in values:
         if values.count(value) > 1:
             raise LabError(f"{what} {value} is used twice in this lab")

@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 
 from holdfast.lab import disk, network
 from holdfast.lab.computer import run_main
-from holdfast.lab.plan import LabError, link_name
+from holdfast.lab.plan import LabError
 from holdfast.lab.processes import directory, running
 
 GONE_WITHIN_S = 20.0
@@ -26,7 +26,6 @@ def cut(lab: str, hosts: Sequence[str]) -> None:
 
     Raises LabError.
     """
-    links = [link_name(lab, host) for host in hosts]
     booted = {directory(lab, host): each for host, each in running(lab).items() if host in hosts and each.init}
     try:
         with ExitStack() as stack:
@@ -36,14 +35,13 @@ def cut(lab: str, hosts: Sequence[str]) -> None:
                 if disk.is_own(place)
             }
             # Cables first: a server without power neither reports errors of its disk nor closes its connections.
-            network.unplug(links)
+            network.unplug(lab, hosts)
             for place, descriptor in disks.items():
                 if descriptor is not None:
                     disk.shut_down(descriptor, place)
     finally:
         _kill_all(lab, hosts)
-        for link in links:
-            network.remove_link(link)
+        network.remove_cables(lab, hosts)
 
 
 def _kill_all(lab: str, hosts: Sequence[str]) -> None:

@@ -4,26 +4,12 @@ PLAN is what `plan_text` returns. A dead man's switch needs no cluster file for 
 meanwhile needs no power.
 """
 
-import dataclasses
-import json
 from collections.abc import Sequence
 
 from holdfast.lab import machine
 from holdfast.lab.computer import run_main
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-
-
-def plan_text(plan: LabPlan) -> str:
-    """The part of a plan that machines need which are made already, as JSON."""
-    made = dataclasses.replace(plan, packages=())
-    return json.dumps(dataclasses.asdict(made), separators=(",", ":"))
-
-
-def plan_of(text: str) -> LabPlan:
-    """The plan that `plan_text` wrote."""
-    fields = json.loads(text)
-    fields |= {name: tuple(fields[name]) for name in ("packages", "reserved", "other_networks")}
-    return LabPlan(**fields | {"machines": tuple(MachinePlan(**one) for one in fields["machines"])})
+from holdfast.lab.lab import Lab
+from holdfast.lab.plan import plan_of
 
 
 def main(arguments: Sequence[str]) -> None:

@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from holdfast.lab import frames
+from holdfast.lab import frames, namespaces
 from holdfast.lab.computer import LINKS, attempt, detach, run, run_main
 from holdfast.lab.network import remove_link
 from holdfast.lab.plan import LabError, bridge_name, delayed_link_name, link_name, relay_link_name
@@ -72,7 +72,10 @@ def stop_all(lab: str, hosts: Sequence[str]) -> list[str]:
     """Take out all slow cables of a lab; return a word for each. Raises LabError."""
     slow = [host for host in hosts if is_link(delayed_link_name(lab, host)) or carriers(lab, host)]
     for host in slow:
-        stop(lab, host)
+        if there := namespaces.at_cables(lab):
+            run([*there, *argv("stop", lab, host)])
+        else:
+            stop(lab, host)
     return [f"slow cable of {host}" for host in slow]
 
 

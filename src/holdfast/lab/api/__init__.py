@@ -1,0 +1,1 @@
+"""The imitated APIs and metadata services of providers: slow, limited, and sometimes unwilling."""

@@ -1,0 +1,33 @@
+"""An API of no real provider: ``GET /addresses/ADDRESS`` names the holder, ``PUT …/HOST`` orders a move."""
+
+from holdfast.lab.api.cloud import Answer, Cloud, Refusal, Request
+
+STATUS = {
+    Refusal.UNAUTHORIZED: 401,
+    Refusal.NOT_FOUND: 404,
+    Refusal.INVALID: 422,
+    Refusal.LOCKED: 409,
+    Refusal.LIMITED: 429,
+    Refusal.UNAVAILABLE: 503,
+}
+
+
+def answer(cloud: Cloud, request: Request) -> Answer:
+    """Answer a request to the API."""
+    found = cloud.admit(request) or _api(cloud, request)
+    return Answer(STATUS[found], found.name.lower()) if isinstance(found, Refusal) else found
+
+
+def _api(cloud: Cloud, request: Request) -> Answer | Refusal:
+    match request.route:
+        case ("GET", "addresses", address) if address in cloud.plan.reserved:
+            holder = cloud.holder(address)
+            return Answer(200, holder.name if holder else "")
+        case ("PUT", "addresses", address, host) if address in cloud.plan.reserved:
+            machine = next((each for each in cloud.plan.machines if each.name == host), None)
+            if machine and cloud.holder(address) == machine and not cloud.is_locked(address):
+                return Answer(200, "there")
+            ordered = cloud.order(address, machine)
+            return ordered if isinstance(ordered, Refusal) else Answer(202, "accepted")
+        case _:
+            return Refusal.NOT_FOUND

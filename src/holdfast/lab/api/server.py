@@ -1,0 +1,131 @@
+"""The provider's API as a program in the provider's namespace: `python -m holdfast.lab.api.server LAB`.
+
+It ends with the lab. Each request and each move is a line in the lab's `api.log`, without the token.
+"""
+
+import json
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
+from http.server import BaseHTTPRequestHandler
+from socketserver import TCPServer, ThreadingMixIn
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+from holdfast.lab import provider_rules
+from holdfast.lab.api import digitalocean, generic, hetzner
+from holdfast.lab.api.cloud import LATENCY_S, Answer, Cloud, Move, Request
+from holdfast.lab.computer import LABS, run
+from holdfast.lab.plan import LabPlan, Topology, plan_of
+from holdfast.lab.topology import METADATA
+
+PLAN, LOG = "plan.json", "api.log"
+MOVED = "moved"
+JSON = "application/json"
+POLL_S = 0.05
+DIALECTS: dict[Topology, Callable[[Cloud, Request], Answer]] = {
+    Topology.ROUTED: hetzner.answer,
+    Topology.ANCHOR: digitalocean.answer,
+    Topology.NAT: generic.answer,
+    Topology.PUBLIC: generic.answer,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A request and its status, or a move and `MOVED`. ``at_s``: when it came, by the monotonic clock."""
+
+    at_s: float
+    host: str
+    what: str
+    outcome: str
+
+
+def events(lab: str) -> list[Event]:
+    """What the API of a lab has seen and done."""
+    log = LABS / lab / LOG
+    return [Event(**json.loads(line)) for line in log.read_text().splitlines()] if log.exists() else []
+
+
+def listens() -> bool:
+    """Whether the API of this namespace takes connections."""
+    with socket.socket() as probe:
+        return probe.connect_ex((METADATA, 80)) == 0
+
+
+class Server(ThreadingMixIn, TCPServer):
+    """The API of one lab. (HTTPServer would wait for a name server to tell it its own name.)"""
+
+    allow_reuse_address = daemon_threads = True
+
+    def __init__(self, lab: str) -> None:
+        super().__init__((METADATA, 80), Handler)
+        self._place, self._lock = LABS / lab, threading.Lock()
+        self._cloud = Cloud(self._plan(), self._lead)
+
+    def answer(self, request: Request) -> Answer:
+        """Answer a request, slowly."""
+        came_s = time.monotonic()
+        # The metadata service is near, and wants no token.
+        time.sleep(LATENCY_S if request.token else 0)
+        with self._lock:
+            # Machines may have been added.
+            plan = self._cloud.plan = self._plan()
+            dialect, sender = DIALECTS.get(plan.topology), self._cloud.sender(request)
+            answer = dialect(self._cloud, request) if dialect else Answer(404, "this network has no API")
+            who = sender.name if sender else request.sender
+            self._note(Event(came_s, who, f"{request.method} {request.path}", str(answer.status)))
+        return answer
+
+    def service_actions(self) -> None:
+        """Let addresses arrive; called between requests, and every `POLL_S`."""
+        with self._lock:
+            self._cloud.finish_moves()
+
+    def _plan(self) -> LabPlan:
+        return plan_of((self._place / PLAN).read_text())
+
+    def _lead(self, move: Move) -> None:
+        run(*provider_rules.move(self._cloud.plan, move.address, move.machine))
+        self._note(Event(time.monotonic(), move.machine.name, move.address, MOVED))
+
+    def _note(self, event: Event) -> None:
+        with (self._place / LOG).open("a") as log:
+            print(json.dumps(asdict(event)), file=log)
+
+
+class Handler(BaseHTTPRequestHandler):
+    """One connection to the API."""
+
+    server: Server
+
+    def respond(self) -> None:
+        """Read the request, and send its answer."""
+        url, (scheme, _, token) = urlsplit(self.path), self.headers.get("Authorization", "").partition(" ")
+        body = _object(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        token = token if scheme == "Bearer" else ""
+        request = Request(self.command, url.path, self.client_address[0], token, parse_qs(url.query), body)
+        answer = self.server.answer(request)
+        kind, text = ("text/plain", answer.body) if isinstance(answer.body, str) else (JSON, json.dumps(answer.body))
+        self.send_response(answer.status)
+        for name, value in (answer.headers | {"Content-Type": kind, "Content-Length": str(len(text))}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    do_GET = do_POST = do_PUT = respond
+
+
+def _object(body: bytes) -> dict[str, Any]:
+    try:
+        found = json.loads(body)
+    except ValueError:
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+if __name__ == "__main__":
+    Server(sys.argv[1]).serve_forever(POLL_S)

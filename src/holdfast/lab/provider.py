@@ -1,0 +1,112 @@
+"""The network of a lab that plays a provider.
+
+    this computer ── uplink ── provider ── outside
+                                │    │
+                             machines' cards
+
+The provider is a network namespace with bridges, routes and an API; the outside is another. This computer only gives
+the provider a way out, as it does a machine of a plain lab. It gets no address or route of the lab.
+"""
+
+import os
+import signal
+from collections.abc import Iterable
+from contextlib import suppress
+
+from holdfast.host import files
+from holdfast.host.waiting import holds_within
+from holdfast.lab import namespaces, network, provider_rules, topology
+from holdfast.lab.api import server
+from holdfast.lab.computer import LABS, Say, attempt, detach, module_argv, run
+from holdfast.lab.plan import LabError, LabPlan, bridge_mac, bridge_name, link_name, plan_text, router_name
+from holdfast.lab.provider_rules import TO_OUTSIDE, UPLINK
+
+WITHIN_S = 20.0
+POLL_S = 0.05
+# New namespaces inherit some settings from this computer. With proxy_arp, those addresses of a public block that are
+# not in the lab stay within reach: a package mirror may have one.
+SETTINGS = """
+set -eu
+cd /proc/sys/net
+echo 1 >ipv4/ip_forward
+[ ! -d ipv4/conf/public ] || echo 1 >ipv4/conf/public/proxy_arp
+echo 0 | tee ipv4/conf/*/rp_filter ipv4/conf/*/send_redirects
+[ ! -d bridge ] || echo 0 >bridge/bridge-nf-call-iptables
+"""
+
+
+def ensure(plan: LabPlan, say: Say) -> None:
+    """Make what is missing of the provider, the outside and the way out. Raises LabError."""
+    here, outside = namespaces.provider(plan.name), namespaces.outside(plan.name)
+    for name in (here, outside):
+        if not namespaces.exists(name):
+            run(["ip", "netns", "add", name])
+    # Who is outside cannot see this computer's network, and has not come there before the way out was made.
+    if not namespaces.is_current(outside):
+        _ensure_uplink(plan, say)
+    mac = bridge_mac(plan.name)
+    bridges = [f"link add {name} address {mac} type bridge" for name in provider_rules.bridges(plan)]
+    _add(here, [*bridges, f"link add {TO_OUTSIDE} type veth peer name eth0 netns {outside}"])
+    there = namespaces.at_provider(plan.name)
+    # The firewall comes before the routes, so nothing leaves that should not.
+    run([*there, "nft", "-f", "-"], provider_rules.firewall(plan))
+    _set(here, provider_rules.routes(plan))
+    _set(outside, provider_rules.outside_routes())
+    run([*there, "sh", "-c", SETTINGS])
+    if plan.other_networks:
+        _ensure_long_ways(plan)
+    _ensure_api(plan)
+
+
+def remove(lab: str) -> None:
+    """Remove the provider with its programs, and the outside, whatever is there. Programs in the outside are left."""
+    if namespaces.exists(namespaces.provider(lab)):
+        for pid in run(["ip", "netns", "pids", namespaces.provider(lab)]).split():
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        network.remove_link(_uplink_name(lab))
+    for name in filter(namespaces.exists, (namespaces.provider(lab), namespaces.outside(lab))):
+        run(["ip", "netns", "delete", name])
+
+
+def _uplink_name(lab: str) -> str:
+    return link_name(lab, "")
+
+
+def _ensure_uplink(plan: LabPlan, say: Say) -> None:
+    network.ensure(topology.uplink(plan), say)
+    link, mtu = _uplink_name(plan.name), str(network.uplink_mtu())
+    peer = ("peer", "name", UPLINK, "mtu", mtu, "netns", namespaces.provider(plan.name))
+    attempt(["ip", "link", "add", link, "mtu", mtu, "type", "veth", *peer])
+    run(["ip", "link", "set", link, "master", bridge_name(plan.name), "up"])
+
+
+def _ensure_long_ways(plan: LabPlan) -> None:
+    here, device, there = namespaces.provider(plan.name), router_name(plan.name), namespaces.at_provider(plan.name)
+    _add(here, [f"tuntap add dev {device} mode tun", f"link set {device} up", *provider_rules.long_ways(plan)])
+
+    def is_served() -> bool:
+        return run([*there, "cat", f"/sys/class/net/{device}/carrier"]).strip() == "1"
+
+    if not is_served():
+        detach([*there, *module_argv("router", plan.name)])
+        if not holds_within(is_served, WITHIN_S, POLL_S):
+            raise LabError(f"the router between the sites of lab {plan.name} did not start within {WITHIN_S:g} s")
+
+
+def _ensure_api(plan: LabPlan) -> None:
+    files.replace(LABS / plan.name / server.PLAN, plan_text(plan))
+    with namespaces.entered(namespaces.provider(plan.name)):
+        if not server.listens():
+            detach(module_argv("api.server", plan.name))
+            if not holds_within(server.listens, WITHIN_S, POLL_S):
+                raise LabError(f"the provider's API of lab {plan.name} did not start within {WITHIN_S:g} s")
+
+
+def _add(namespace: str, lines: Iterable[str]) -> None:
+    """Make what may be there already. What is missing afterwards fails in the next step."""
+    attempt(["ip", "-netns", namespace, "-force", "-batch", "-"], "\n".join([*lines, ""]))
+
+
+def _set(namespace: str, lines: Iterable[str]) -> None:
+    run(["ip", "-netns", namespace, "-batch", "-"], "\n".join([*lines, ""]))

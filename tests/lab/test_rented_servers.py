@@ -1,0 +1,83 @@
+"""On the network of each kind of provider, the cluster file of its page works without a step by hand."""
+
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from holdfast.lab.api import server
+from holdfast.lab.processes import running
+from lab.customers import Customers
+from lab.edges import seconds_until
+from lab.measurements import Measured
+from lab.providers import PAGES, RentedCluster, rented, spec_on_page
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+# Beyond the provider's time.
+PAGES_BACK_S = 3.0
+HEALTHY_WITHIN_S = 180.0
+
+
+@pytest.fixture(scope="module", params=PAGES)
+def shop(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RentedCluster]:
+    with rented(tmp_path_factory.mktemp(request.param), spec_on_page(request.param), request.param) as made:
+        made.holdfast("apply", "-y", timeout_s=600)
+        yield made
+
+
+def customers(shop: RentedCluster, avoiding: str = "") -> Customers:
+    """At the floating address. Without one, DNS names all hosts, and browsers stay with one that answers."""
+    spec = shop.design.spec
+    address = shop.vip or next(host.public for host in spec.hosts if host.name != avoiding)
+    return Customers(f"https://{address}", shop.authority, 20.0, 5.0, domain=spec.domains[0])
+
+
+def providers_time_s(shop: RentedCluster, since_s: float) -> float:
+    """From the new holder's first request until the address has arrived, refusals included; 0 without an API."""
+    events = [each for each in server.events(shop.lab.plan.name) if each.at_s > since_s]
+    if not shop.design.spec.entry.moved_by_provider:
+        return 0.0
+    moves = [each for each in events if each.outcome == server.MOVED]
+    assert len(moves) == 1, events
+    return moves[0].at_s - min(each.at_s for each in events if each.host == moves[0].host)
+
+
+def test_all_servers_reboot(shop: RentedCluster, measured: Measured) -> None:
+    shop.healthy()
+    with shop.lab.outside(), customers(shop) as before:
+        before.shop_calmly()
+    for host in shop.hosts:
+        shop.inside(host, "systemctl", "--no-block", "reboot", check=False)
+    # A lab machine goes off where a server reboots.
+    seconds_until(lambda: not running(shop.lab.plan.name), HEALTHY_WITHIN_S)
+    shop.lab.power_on(*shop.hosts)
+    measured("healthy by itself after (s)", shop.ready(HEALTHY_WITHIN_S))
+    with shop.lab.outside(), customers(shop) as after:
+        after.shop_calmly()
+    after.assert_nothing_lost()
+    measured("acknowledged orders from before, none lost", before.assert_nothing_lost(after.orders))
+    assert shop.inside("a", "getent", "hosts", "b").split()[0] == shop.design.spec.host("b").address
+
+
+def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, measured: Measured) -> None:
+    host = shop.healthy()["vip_holder"] or shop.leader("postgres")
+    if shop.leader("postgres") != host:
+        shop.holdfast("switchover", "--to", host, "-y")
+    assert shop.leader("postgres", seen=shop.healthy()) == host
+    with shop.lab.outside(), customers(shop, avoiding=host) as visitors:
+        visitors.shop_calmly()
+        cut_s = time.monotonic()
+        shop.lab.power_off(host)
+        visitors.shop_calmly(within_s=90)
+        providers_s = providers_time_s(shop, cut_s)
+        shop.lab.power_on(host)
+        measured("powered on, healthy again by itself after (s)", shop.ready(HEALTHY_WITHIN_S))
+        visitors.shop_calmly(for_s=2)
+    measured("the provider's time (s)", providers_s)
+    measured("longest time without a page (s)", visitors.reads_gap_s())
+    measured("longest time without an order (s)", visitors.writes_gap_s())
+    measured("acknowledged orders, none lost", visitors.assert_nothing_lost())
+    assert not [each for each in server.events(shop.lab.plan.name) if each.outcome == "429"], "it asked too often"
+    with measured.in_time():
+        visitors.assert_gaps(providers_s + PAGES_BACK_S, shop.design.spec.promises.rto_s)
