@@ -2,17 +2,20 @@
 
 import json
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from holdfast.cli.lab import lab_of, lab_up
+from holdfast.drills.clients.endpoints import applications
 from holdfast.lab import guest, owner, partitions, provider_rules, topology
 from holdfast.lab.api import digitalocean, generic, hetzner
 from holdfast.lab.api.cloud import ALLOWANCE, MOVE_S, Cloud, Move, Request, id_of
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, Topology, layout, plan_of, plan_text, refuse_change
 from holdfast.model.errors import UsageError
+from holdfast.runner.authority import new_authority
 from lab.providers import PAGES, furnished, spec_on_page
 
 A, B = MachinePlan("a", "10.0.1.11", "198.51.100.11"), MachinePlan("b", "10.0.2.12", "198.51.100.12")
@@ -30,6 +33,13 @@ def test_the_file_of_each_page_fits_its_network(kind: Topology, tmp_path: Path) 
     topology.check(plan)
     assert plan_of(plan_text(plan)).topology is kind
     assert "cloud-init" in plan.packages
+
+
+def test_drills_visit_any_three_servers_at_their_public_addresses(tmp_path: Path) -> None:
+    cluster = furnished(tmp_path, spec_on_page(Topology.PUBLIC))
+    (tmp_path / "ca.crt").write_text(new_authority("shop", datetime.now(UTC)).certificate)
+    (shop,) = applications(cluster.design, tmp_path / "ca.crt")
+    assert len(shop.others) == 2
 
 
 def test_a_plain_lab_has_nothing_of_a_provider(tmp_path: Path) -> None:

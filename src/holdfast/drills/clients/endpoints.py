@@ -37,7 +37,7 @@ class Application:
 
 
 def applications(design: Design, ca: Path, site: str = "") -> tuple[Application, ...]:
-    """Return every application behind the floating address, by its own domain; none without such an address.
+    """Return every application behind the floating address, by its own domain; none without a way in.
 
     With two sites it has the addresses of both, those of ``site`` first.
     """
@@ -53,10 +53,10 @@ def applications(design: Design, ca: Path, site: str = "") -> tuple[Application,
 
 
 def _addresses(spec: Spec) -> tuple[str, ...]:
-    """Return the floating address. A site without one is visited at its edge hosts."""
+    """Return the floating address. Without one, sites and servers with public addresses only are visited directly."""
     if spec.entry.vip:
         return (spec.entry.vip,)
-    edges = map(spec.host, spec.hosts_of("edge") if spec.sites else ())
+    edges = map(spec.host, spec.hosts_of("edge") if spec.sites or spec.wireguard else ())
     return tuple(host.public if spec.wireguard else host.address for host in edges)
 
 
