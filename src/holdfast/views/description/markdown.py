@@ -98,7 +98,10 @@ def _security(subject: Subject) -> Iterator[str]:
     kinds = {"database": "databases", "backup": "backups", "logs": "logs"}
     if encrypted := [name for kind, name in kinds.items() if spec.of_kind(kind)]:
         yield f"Traffic for {joined(encrypted)} is encrypted."
-    yield "Traffic from the edge to the application is not encrypted, so the servers' network must be private."
+    if spec.wireguard:
+        yield "All traffic between the servers goes through an encrypted tunnel (WireGuard)."
+    else:
+        yield "Traffic from the edge to the application is not encrypted, so the servers' network must be private."
     yield from map(plain, subject.notes(Topic.SECURITY))
     yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
     who = f" ({joined(list(spec.ssh.operators))})" if spec.ssh.operators else ""
