@@ -33,9 +33,8 @@ from holdfast.model.templates import program
 
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
-# The golden files must not change with every line of the example shop.
+# The golden files must not change with every line of the example shop, or of a program that services share.
 SOURCE_DIGEST = "0" * 64
-# Nor with every line of a program that several services share.
 PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
 # Units of the operating system that every machine has; a file may reload or restart them.
 OF_THE_SYSTEM = {"ssh.service", "systemd-journald.service", "systemd-sysctl.service", "systemd-networkd.service"}
@@ -111,9 +110,8 @@ def home(component: str) -> Design:
             data["layers"][beside] = {}
             data["layers"]["app"]["files"] = [beside]
     elif component == "wireguard":
-        data |= {"wireguard": True, "hosts": {"a": "203.0.113.2", "b": "203.0.113.77", "c": "198.51.100.9"}}
-        data.pop("network", None)
-        data["layers"]["edge"] = {}
+        hosts = {"a": "203.0.113.2", "b": "203.0.113.77", "c": "198.51.100.9"}
+        data = {"name": data["name"], "wireguard": True, "hosts": hosts, "layers": data["layers"] | {"edge": {}}}
     elif kind == "files":
         data["layers"][kind] = {"engine": component}
         data["layers"]["app"]["files"] = [kind]

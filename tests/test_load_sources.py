@@ -144,7 +144,7 @@ def test_every_setting_is_explained_with_its_origin() -> None:
     assert (rows["promises.rpo"]["value"], rows["promises.rpo"]["origin"]) == ("0s", "default")
     assert (rows["network"]["value"], rows["network"]["origin"]) == ("10.77.0.0/24", "default")
     assert rows["layers.edge.vip"]["origin"] == "given"
-    assert rows["ssh.port"]["doc"] == "Port of sshd."
+    assert rows["ssh.port"]["doc"] == "Port on which sshd listens; the firewall opens it."
     general = {"kind", "engine", "hosts"}
     for layer in ("app", "cache", "database", "edge"):
         options = registry()[rows[f"layers.{layer}.engine"]["value"]].options

@@ -58,15 +58,17 @@ def _take_as_written(data: dict[str, Any], errors: Iterable[Any]) -> bool:
 def _cut(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
     """Take out what is faulty; return False when that is the whole."""
     places = [(existing(data, each["loc"]) or each["loc"][:1]) for each in errors]
-    for place in places:
-        keys = [str(key) for key in takewhile(lambda step: isinstance(step, str), place)]
+    # A list goes as a whole, however many of its items are faulty.
+    for keys in dict.fromkeys(
+        tuple(map(str, takewhile(lambda step: isinstance(step, str), each))) for each in places
+    ):
         if not keys or (keys[0] not in data and keys[0] not in stand_ins):
             return False
         _remove(data, keys, stand_ins)
     return True
 
 
-def _remove(data: dict[str, Any], keys: list[str], stand_ins: Mapping[str, Any]) -> None:
+def _remove(data: dict[str, Any], keys: tuple[str, ...], stand_ins: Mapping[str, Any]) -> None:
     inner = data
     for key in keys[:-1]:
         inner = inner.get(key, {})

@@ -56,7 +56,8 @@ async def explain_failure(host: str, wire: Wire) -> None:
         greeting = await greet(wire)
     except WireError:
         return
-    if found := unusable(host, greeting):
+    # Silence explains nothing that the first failure has not said.
+    if (greeting.output.stdout or greeting.output.stderr) and (found := unusable(host, greeting)):
         raise WireError(f"{host}: {found.what}; {found.remedy}")
 
 

@@ -46,7 +46,7 @@ def _refuse_repeat(settings: Settings, names: tuple[str, ...]) -> None:
 
 
 def _clear_damage(settings: Settings) -> None:
-    """Remove what a power cut has left half written. All of it can be had anew."""
+    """Remove what a power cut has left half written. All of it can be had again."""
     for key in settings.state.glob("accounts/*/account_key.pem"):
         done = commands.run(("openssl", "pkey", "-noout", "-in", key), TIMEOUT_S)
         if not done.ok and not done.timed_out:
