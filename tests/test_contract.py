@@ -34,8 +34,7 @@ from holdfast.model.templates import program
 EXAMPLE = house.ROOT / "cluster.yaml"
 UPDATE = os.environ.get("UPDATE_GOLDEN") == "1"
 # The golden files must not change with every line of the example shop, or of a program that services share.
-SOURCE_DIGEST = "0" * 64
-PROGRAM_DIGEST = re.compile('(?<="program": ")[0-9a-f]{12}')
+SOURCE_DIGEST, PROGRAM_DIGEST = "0" * 64, re.compile('(?<="program": ")[0-9a-f]{12}')
 # Units of the operating system that every machine has; a file may reload or restart them.
 OF_THE_SYSTEM = {"ssh.service", "systemd-journald.service", "systemd-sysctl.service", "systemd-networkd.service"}
 

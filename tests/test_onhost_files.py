@@ -104,9 +104,7 @@ WRITING = re.compile(
 )
 # Each with its reason.
 WRITES_ITSELF = {
-    # The preflight leaves nothing: it writes a file without a name, and into a temporary folder of its own.
-    "facts.py: TemporaryFile",
-    "sources.py",
+    *("facts.py: TemporaryFile", "sources.py"),  # The preflight: a file without a name, a temporary folder.
     # A program of its own that has nothing of ours beside it; it writes into a folder in /run that only root enters.
     "switch.py",
     # The kernel's own file of a process.

@@ -35,7 +35,10 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A path that Holdfast writes to, and its file system. ``free_inodes``: None where they are not counted."""
+    """A path that Holdfast writes to, and its file system.
+
+    ``free_inodes``: None where they are not counted. ``mode``: its permissions; None if it does not exist yet.
+    """
 
     path: str
     mount: str
@@ -46,6 +49,7 @@ class Place:
     read_only: bool = False
     noexec: bool = False
     immutable: bool = False
+    mode: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +89,7 @@ class Inspection:
     """What a new server is asked.
 
     ``time_servers``: those of the cluster file. ``addresses``: whether a neighbour has them. ``names``: to resolve.
-    ``units`` and ``ports``: what the engines claim, by member.
+    ``units`` and ``ports``: what the engines claim, by member. ``data``: the folders in which they will keep data.
     """
 
     packages: tuple[str, ...]
@@ -95,6 +99,7 @@ class Inspection:
     names: tuple[str, ...]
     units: dict[str, str]
     ports: dict[str, str]
+    data: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +110,8 @@ class Facts:
     ``time_servers``: whether each that was asked has answered. ``resolved``: the addresses of each name; None if no
     name server answers. ``claimed``: the hardware addresses of neighbours that answer for an address.
     ``in_the_way``: services that only ``--take-over`` stops, with their ports. ``filters``: others' nftables tables
-    that drop packets. ``flush_s``: None if nothing could be written.
+    that drop packets. ``flush_s``: None if nothing could be written. ``masked``: of the claimed units.
+    ``in_use``: folders for data that hold files already.
     """
 
     container: bool
@@ -128,6 +134,8 @@ class Facts:
     filters: tuple[str, ...]
     needs_reboot: bool
     forwards_ports: bool
+    masked: tuple[str, ...] = ()
+    in_use: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, order=True)

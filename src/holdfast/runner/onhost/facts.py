@@ -5,12 +5,14 @@ import os
 import re
 import select
 import socket
+import stat
 import statistics
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 from holdfast.host import commands, records
@@ -25,6 +27,7 @@ from holdfast.runner.onhost.units import foreign, unit_of
 
 # By their bits in capabilities(7): for the firewall, for VRRP, and for the sandboxes of units.
 CAPABILITIES = {12: "CAP_NET_ADMIN", 13: "CAP_NET_RAW", 21: "CAP_SYS_ADMIN"}
+UNITS = "/etc/systemd/system"
 DISKS = ("ext4", "xfs", "btrfs", "zfs")
 FLUSHES, FLUSHING_S = 15, 1.0
 ARP_PROBES, ARP_TIMEOUT_S = 3, 0.1
@@ -43,7 +46,7 @@ def answer(request: Data) -> Data:
     asked = records.load(Inspection, request["inspection"])
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
-    found = places(asked.paths)
+    found = places((*asked.paths, *asked.data))
     # Before apt and the others have work for disk and memory.
     flush_s, (memory_bytes, available_bytes) = flush_time_s("/var/lib"), memory()
     with ThreadPoolExecutor(max_workers=16) as pool:
@@ -69,6 +72,8 @@ def answer(request: Data) -> Data:
             filters=filters(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(container),
             forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", ask(["sshd", "-T"]).stdout),
+            masked=tuple(each for each in asked.units if Path(UNITS, each).resolve() == Path(os.devnull)),
+            in_use=tuple(filter(has_data, asked.data)),
             time_servers=told.result(),
             claimed=dict(zip(asked.addresses, claimed, strict=True)),
             resolved=resolved.result(),
@@ -116,7 +121,15 @@ def _place(path: str, kinds: dict[Path, str]) -> Place:
         read_only=read_only,
         noexec=bool(disk.f_flag & os.ST_NOEXEC),
         immutable=not read_only and not os.access(there, os.W_OK),
+        mode=stat.S_IMODE(real.stat().st_mode) if real == there else None,
     )
+
+
+def has_data(folder: str) -> bool:
+    """Return whether the folders below one hold files that no package has brought. A few tell enough."""
+    below = (f"{path}/{name}" for path, _, names in islice(os.walk(folder), 1, None) for name in names)
+    found = list(islice(below, 100))
+    return bool(found) and not ask(["dpkg-query", "--search", *found]).ok
 
 
 def scratch(found: Iterable[Place]) -> str:

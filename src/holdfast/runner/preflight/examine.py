@@ -5,9 +5,11 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
+from holdfast.design.layout import data_of
 from holdfast.host import records
 from holdfast.model.parts import Package
 from holdfast.model.preflight import Echo, Facts, Identity, Inspection, Reach, Target
@@ -39,12 +41,15 @@ def inspection(design: Design, host: str) -> Inspection:
     """Return what a new host is asked."""
     spec, own = design.spec, design.spec.host(host)
     parts = (part for member in design.on(host) for part in design.parts[member] if isinstance(part, Package))
+    data = (Path(folder) for member in design.on(host) for folder in data_of(design, member))
     return Inspection(
         packages=tuple(sorted({part.name for part in parts if not part.physical_only})),
         paths=tuple(machine.ROOM),
         time_servers=spec.time_servers,
         addresses=tuple(filter(None, (own.address, spec.at(own.site).entry.vip))),
         names=tuple(name for name in spec.domains if spec.entry.acme and not name.startswith("*")),
+        # An engine's whole folder, such as /var/lib/etcd: another cluster had another name in it.
+        data=tuple(sorted({str(Path(*each.parts[:4])) for each in data})),
         **claims(design, host),
     )
 

@@ -15,6 +15,7 @@ MEMORY_MIN_BYTES, MEMORY_ADVISED_BYTES = 750 * MB, 1700 * MB
 AVAILABLE_MIN_BYTES = 400 * MB
 # The bytes and inodes that must be free where Holdfast writes. Disks in /var/lib count as that.
 _MUCH, _LITTLE = (GB, 10_000), (20 * MB, 200)
+SHARED_MEMORY = "/dev/shm"  # noqa: S108
 ROOM = {
     "/usr": _MUCH,
     "/var/lib": _MUCH,
@@ -24,13 +25,14 @@ ROOM = {
     "/etc": _LITTLE,
     "/var/log": _LITTLE,
     **dict.fromkeys(TEMPORARY, _LITTLE),
+    SHARED_MEMORY: _LITTLE,
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
 }
 DATA_ADVISED_BYTES = 5 * GB
 # Programs, releases, and the scripts of packages.
 EXECUTABLE = ("/usr", "/usr/local", "/opt", "/var/lib")
-VOLATILE = ("/run", "/var/cache", "/var/log", *TEMPORARY)
+VOLATILE = ("/run", "/var/cache", "/var/log", SHARED_MEMORY, *TEMPORARY)
 FLUSH_WARN_S = 0.02
 _OWN_FIREWALL = "Holdfast brings its own firewall, and a packet has to pass both"
 _CONTAINERS = "Holdfast's firewall forwards nothing, so its containers will lose their network"
@@ -56,6 +58,7 @@ def judge(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
     yield from memory(design.spec, host, facts)
     for place in facts.places:
         yield from mount(host, place)
+        yield from permissions(host, place)
     yield from room(host, facts.places)
     yield from flush(host, facts.flush_s)
     yield from time_sources(host, facts)
@@ -63,6 +66,7 @@ def judge(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
     yield from sources(host, facts.packages)
     yield from installation(host, facts.packages)
     yield from services(host, facts)
+    yield from former_use(host, facts)
     yield from ports(host, facts, ports_of(design, host))
 
 
@@ -119,6 +123,14 @@ def mount(host: str, place: Place) -> Iterator[Obstacle]:
     if place.kind.startswith(("nfs", "cifs", "9p")) and place.path == "/var/lib":
         what = f"{place.mount} is on a file server ({place.kind}), where locks and flushes cannot be relied on"
         yield warning(Check.MOUNT, host, what, "put it on a disk")
+
+
+def permissions(host: str, place: Place) -> Iterator[Obstacle]:
+    """Judge whether the users of services may use a folder of the system."""
+    needed = 0o1777 if place.path in (*TEMPORARY, SHARED_MEMORY) else 0o004 if place.path == "/etc/hosts" else 0o001
+    if place.path in ROOM and place.mode is not None and place.mode & needed != needed:
+        what = f"{place.path} has mode {place.mode:o}, which keeps out apt and the users of services"
+        yield refusal(Check.MOUNT, host, what, f"chmod {place.mode | needed:o} {place.path}")
 
 
 def room(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
@@ -220,6 +232,16 @@ def services(host: str, facts: Facts) -> Iterator[Obstacle]:
     if not facts.forwards_ports:
         what = "sshd forwards no ports, which holdfast console, tunnel and drill need"
         yield warning(Check.LOGIN, host, what, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
+
+
+def former_use(host: str, facts: Facts) -> Iterator[Obstacle]:
+    """Judge what somebody has left where engines will work."""
+    if facts.masked:
+        what = f"somebody has masked {', '.join(facts.masked)}, which the cluster needs"
+        yield warning(Check.SERVICES, host, what, "find out why: apply will unmask it")
+    for folder in facts.in_use:
+        remedy = "move them away, or reinstall the server: an engine may take them for its own"
+        yield warning(Check.SERVICES, host, f"{folder} holds data of an earlier use", remedy)
 
 
 def ports_of(design: Design, host: str) -> frozenset[tuple[str, int]]:
