@@ -1,6 +1,7 @@
 """Hosts join and leave: the way there, what is refused, and an apply that is cut off anywhere."""
 
 import asyncio
+import re
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -70,6 +71,16 @@ def test_one_server_becomes_three_in_one_step(engine: str) -> None:
     assert obstacles((phase,), frozenset()) == ()
     assert {engine, "uploads", "valkey"} <= set(phase.regrouped)
     assert not phase.leaving
+
+
+@pytest.mark.slow
+def test_what_a_refusal_says_to_write_lets_one_server_grow() -> None:
+    now = layout_of(design("a", f"{DATABASE}, backup: {{}}, logs: {{}}, metrics: {{}}"))
+    refused = phases_of(now, design("abc", f"{DATABASE}, backup: {{}}, logs: {{}}, metrics: {{}}"), frozenset())
+    told = re.findall(r"Write `(.*)` into layers\.(\w+)", "\n".join(obstacles(refused, frozenset())))
+    assert len(told) == 3
+    layers = ", ".join((DATABASE, *(f"{layer}: {{{option}}}" for option, layer in told)))
+    assert obstacles(phases_of(now, design("abc", layers), frozenset()), frozenset()) == ()
 
 
 @pytest.mark.slow

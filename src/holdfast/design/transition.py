@@ -211,12 +211,23 @@ def _last_archives(phases: tuple[Phase, ...], lost: set[str]) -> Iterator[str]:
     target = phases[-1].after
     for component, places in phases[0].start.archives.items():
         if component in target.components and set(places) - lost and not lasting_archives(phases, component):
-            layer = target.contexts[target.of(component)[0]].layer.name
+            layer = target.contexts[target.of(component)[0]].layer
+            way = _keeping(target, layer, set(places) - lost, layout_of(target).archives.get(component, ()))
             yield (
-                f"the history of layer {layer} is on {_names(places)} only, and it would move away from there. "
-                f"Name its hosts in layers.{layer}, keep one of the old ones among them, and apply. Drop that one "
-                "when the new hosts have enough history"
+                f"the history of layer {layer.name} is on {_names(places)} only, and it would move away from there. "
+                f"{way}. You can drop the old place when the new ones have enough history"
             )
+
+
+def _keeping(target: Design, layer: Layer, old: set[str], new: Iterable[str]) -> str:
+    """Say what to write, so that a layer keeps one of its old places beside a new one."""
+    hosts = {host.name for host in target.spec.hosts}
+    if not old & hosts:
+        return f"Keep {max(old)} in the file, and name it in layers.{layer.name} beside a new place"
+    # The last one: while a layer has old and new hosts, `Spec.pair` prefers those.
+    named = f"hosts: [{', '.join((max(old & hosts), *sorted(hosts.intersection(new) - old)[-1:]))}]"
+    option = f"to: [{{{named}}}]" if layer.kind == "backup" else named
+    return f"Write `{option}` into layers.{layer.name}"
 
 
 def _left_out(phases: tuple[Phase, ...], absent: frozenset[str]) -> Iterator[str]:
