@@ -363,7 +363,7 @@ def finding(desk: Desk, *obstacles: Obstacle) -> None:
     async def examine(*_: object) -> Preflight:
         return Preflight(("b",), ("a", "c"), obstacles)
 
-    desk.machines["b"].ledger["design"] = ""
+    desk.machines["b"].ledger.update(vault="", design="")
     desk.monkeypatch.setattr(verb, "examine", examine)
 
 
@@ -383,6 +383,12 @@ def test_warnings_and_what_may_be_taken_over_stop_no_plan(desk: Desk) -> None:
     assert (code, json.loads(printed)["schema_version"]) == (Exit.OK, 1)
     assert "warning b: slow" in said
     assert "x runs" not in said
+
+
+def test_an_operator_can_overrule_a_refusal(desk: Desk) -> None:
+    finding(desk, refusal(Check.DISK, "b", "it is full", "empty it"))
+    assert "--skip-preflight" in desk.holdfast("apply", "-y")[2]
+    assert desk.holdfast("apply", "-y", "--skip-preflight")[0] == Exit.OK
 
 
 def test_a_running_cluster_is_not_examined(desk: Desk) -> None:

@@ -80,7 +80,14 @@ layers:
     environment: {RUN_MIGRATIONS: "1"}
   database: {hosts: [a, b, c]}
 """
-HOLD = "import fcntl, time; f = open('/var/lib/apt/lists/lock', 'w'); fcntl.lockf(f, fcntl.LOCK_EX); time.sleep(60)"
+# Until well after the first change, however long the plan and its preflight take.
+HOLD = """
+import fcntl, os, time
+fcntl.lockf(lock := open("/var/lib/apt/lists/lock", "w"), fcntl.LOCK_EX)
+while not os.path.exists("/var/lib/holdfast/ledger.json"):
+    time.sleep(0.5)
+time.sleep(30)
+"""
 
 
 def test_servers_that_were_in_use(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ import typer
 
 from holdfast.cli.changes import apply_plan
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TakeOverOption, TimeoutOption, WithoutOption, open_cluster
+from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
@@ -22,11 +23,19 @@ def apply(
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
     without: WithoutOption = None,
     take_over: TakeOverOption = False,
+    skip_preflight: SkipPreflightOption = False,
 ) -> None:
     """Bring the servers to the design, stage by stage behind health gates. A second run changes nothing."""
     cluster = open_cluster(file, timeout_s, without)
     plan = _read_plan(saved) if saved else asyncio.run(cluster.plan())
-    apply_plan(cluster, plan, yes or saved is not None, diffs=saved is None, take_over=take_over)
+    apply_plan(
+        cluster,
+        plan,
+        yes or saved is not None,
+        diffs=saved is None,
+        take_over=take_over,
+        skip_preflight=skip_preflight,
+    )
 
 
 def _read_plan(path: Path) -> Plan:

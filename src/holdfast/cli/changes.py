@@ -14,7 +14,13 @@ from holdfast.views.changes import plan_lines, step_lines
 
 
 def apply_plan(
-    cluster: Cluster, plan: Plan, yes: bool, diffs: bool, take_over: bool = False, command: str = "apply"
+    cluster: Cluster,
+    plan: Plan,
+    yes: bool,
+    diffs: bool,
+    take_over: bool = False,
+    command: str = "apply",
+    skip_preflight: bool = False,
 ) -> None:
     """Show a plan, ask, and make its changes. Raises UnreachableError for hosts that did not answer, UnfitError.
 
@@ -26,7 +32,8 @@ def apply_plan(
     note_newer_source(cluster.file, spec)
     if spec.rotation:
         say("a rotation is not finished, so old secrets may still be valid: run holdfast rotate to finish it")
-    require_fit(cluster, plan)
+    if not skip_preflight:
+        require_fit(cluster, plan)
     refuse_takeovers(plan, take_over)
     if not plan.empty:
         first = cluster.vault.is_new

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from typing import Annotated
 
 import typer
 
@@ -15,6 +16,11 @@ from holdfast.runner.preflight.findings import Check, Preflight
 from holdfast.runner.transition import read_layout
 from holdfast.views.preflight import preflight_lines
 from holdfast.views.text import listed
+
+SkipPreflightOption = Annotated[
+    bool,
+    typer.Option("--skip-preflight", help="Do not examine new servers: if a refusal is wrong, or time is short."),
+]
 
 
 class UnfitError(KnownError):
@@ -45,7 +51,10 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
     found = replace(found, obstacles=tuple(each for each in found.obstacles if each.check is not Check.TAKEOVER))
     talk.print(preflight_lines(found), soft_wrap=True, markup=False)
     if found.refuses:
-        raise UnfitError("nothing was changed; mend what was refused, and see with holdfast preflight if that helped")
+        raise UnfitError(
+            "nothing was changed; mend what was refused, and see with holdfast preflight if that helped. "
+            "If a refusal is wrong, apply and replace take --skip-preflight"
+        )
 
 
 async def _examine(cluster: Cluster) -> Preflight:

@@ -15,6 +15,7 @@ from holdfast.cli.common import (
     cluster_of,
     open_design,
 )
+from holdfast.cli.preflight import SkipPreflightOption
 from holdfast.cli.terminal import YesOption, confirm, say
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design
@@ -38,6 +39,7 @@ def replace(
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
     take_over: TakeOverOption = False,
+    skip_preflight: SkipPreflightOption = False,
 ) -> None:
     """Replace dead servers with new, empty ones. Run it again if it was interrupted.
 
@@ -64,7 +66,7 @@ def replace(
         forget_layout(cluster.vault.path.parent)
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
-    apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command)
+    apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command, skip_preflight=skip_preflight)
 
 
 def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> None:

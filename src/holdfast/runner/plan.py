@@ -113,7 +113,9 @@ def make_plan(
             own += _followers(member, parts, host_states[host], own)
             changes += sorted(own, key=lambda change: place[change.key])
     ordered = sorted(changes, key=lambda change: (change.effect is not Effect.TAKEOVER, _stage(design, change)))
-    new = tuple(sorted(host for host, each in host_states.items() if not each.ledger["design"]))
+    new = tuple(
+        sorted(host for host, each in host_states.items() if not (each.ledger["vault"] or each.ledger["design"]))
+    )
     return Plan(design.spec.name, design.digest, tuple(ordered), tuple(notes), unreachable, new_hosts=new)
 
 
