@@ -46,7 +46,7 @@ from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.state import Joined
-from holdfast.runner.transition import Reach, Transition, forget_layout
+from holdfast.runner.transition import Reach, Transition, forget_layout, read_layout, refuse_tunnel_switch
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
 
@@ -84,6 +84,7 @@ class Cluster:
 
         Raises UnreachableError when no host answers, RunError for one that another vault has set up.
         """
+        self._refuse_tunnel_switch()
         async with self.connected() as fleet:
             return await self._plan_on(fleet)
 
@@ -228,6 +229,7 @@ class Cluster:
         Raises StaleError when the servers changed since a plan was made, LockedError when somebody else
         is at work, RunError for what failed on a machine.
         """
+        self._refuse_tunnel_switch()
         for step in operation.steps:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
@@ -361,6 +363,10 @@ class Cluster:
         plan = replace(plan, moves=await self._transition().checked(fleet, host_states))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
+
+    def _refuse_tunnel_switch(self) -> None:
+        # Before any server is asked: with the wrong addresses, they would only seem not to answer.
+        refuse_tunnel_switch(read_layout(self.vault.path.parent), self.design)
 
     def _transition(self) -> Transition:
         reach = self.reach or (lambda host: self.connect(host.name))

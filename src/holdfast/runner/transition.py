@@ -60,6 +60,15 @@ def forget_layout(folder: Path) -> None:
     files.remove(folder.resolve() / LAYOUT)
 
 
+def refuse_tunnel_switch(now: Layout | None, design: Design) -> None:
+    """Raise RunError for a design that has a tunnel when the running cluster has none, or the other way round."""
+    if now and now.wireguard != design.spec.wireguard:
+        raise RunError(
+            f"wireguard cannot be switched {'off' if now.wireguard else 'on'} in a running cluster: all hosts would "
+            "change their addresses at once. Nothing was changed. Undo the edit, or see docs/how-to/wireguard.md"
+        )
+
+
 @dataclass(frozen=True, slots=True)
 class Transition:
     """The way from the layout that an operator's ``folder`` knows to a design; most applies have no ``phases``."""
@@ -73,11 +82,6 @@ class Transition:
     def to(cls, design: Design, folder: Path, without: frozenset[str], reach: Reach) -> "Transition":
         """Return the transition to a design. Raises RunError."""
         now = read_layout(folder)
-        if now and now.wireguard != design.spec.wireguard:
-            raise RunError(
-                f"wireguard cannot be switched {'off' if now.wireguard else 'on'} in a running cluster: all hosts "
-                "would change their addresses at once. Nothing was changed; see docs/how-to/wireguard.md"
-            )
         if now and any(host.site for host in (*now.hosts, *design.spec.hosts)):
             if keeps_sites(now, design):
                 return cls(folder, (), without, reach)
