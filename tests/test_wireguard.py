@@ -17,15 +17,19 @@ from holdfast.components.wireguard.build import FOLLOWER, PROGRAM, SETTINGS
 from holdfast.components.wireguard.readings import read_tunnel
 from holdfast.components.wireguard.service import tunnel
 from holdfast.design.design import Design, make_design
+from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.site_findings import site_findings
 from holdfast.host import records
 from holdfast.model.member import Member
+from holdfast.model.preflight import Reach, Route
 from holdfast.model.probes import Output, State
 from holdfast.model.rotation import Phase
 from holdfast.model.spec import Spec
 from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
+from holdfast.runner.preflight.network import black_holes
+from holdfast.runner.transition import refuse_tunnel_switch
 from machine import Data, Machine
 from test_converge import Lab
 from toys import TOYS, spec
@@ -211,3 +215,14 @@ def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, 
 def test_a_running_cluster_cannot_leave_its_tunnel(mesh: Mesh) -> None:
     with pytest.raises(RunError, match="cannot be switched off"):
         mesh.plan(replace(meshed(), wireguard=False))
+
+
+def test_a_running_cluster_cannot_get_a_tunnel() -> None:
+    with pytest.raises(RunError, match="cannot be switched on"):
+        refuse_tunnel_switch(replace(layout_of(sites()), wireguard=False), sites())
+
+
+@pytest.mark.parametrize(("passes_bytes", "refuses"), [(1400, False), (1380, True)])
+def test_the_preflight_refuses_only_a_way_too_narrow_for_the_tunnel(passes_bytes: int, refuses: bool) -> None:
+    reaches = {"a": Reach((), (Route("z", 1500, passes_bytes, 0.02, 30, 0),))}
+    assert [each.refuses for each in black_holes(sites().spec, reaches)] == [refuses]

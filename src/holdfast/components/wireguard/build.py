@@ -2,7 +2,7 @@
 
 import json
 
-from holdfast.model.component import TUNNEL, Context, Declaration, Peer
+from holdfast.model.component import TUNNEL, TUNNEL_PACKET_BYTES, Context, Declaration, Peer
 from holdfast.model.contract import on_all_hosts
 from holdfast.model.parts import PUBLIC, Effect, File, KeyPair, Package, Part, Step, Unit, running_unit, value
 from holdfast.model.programs import LIBRARY
@@ -14,8 +14,8 @@ PORT = 51820
 UNIT, FOLLOWER = "holdfast-wireguard.service", "holdfast-wireguard-follow.service"
 PROGRAM, SETTINGS = f"{LIBRARY}/wireguard-tunnel", "/etc/holdfast/wireguard.json"
 KEYS = "/var/lib/holdfast/wireguard"
-# The smallest MTU that providers have, less the headers of IPv4, UDP and WireGuard.
-MTU_BYTES = 1400 - 20 - 8 - 32
+# Less the headers of IPv4, UDP and WireGuard.
+MTU_BYTES = TUNNEL_PACKET_BYTES - 20 - 8 - 32
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from holdfast.design.design import Design
+from holdfast.model.component import TUNNEL_PACKET_BYTES
 from holdfast.model.grouping import grouped
 from holdfast.model.preflight import Echo, Identity, Reach, Route, Target
 from holdfast.model.spec import Spec
@@ -104,7 +105,8 @@ def black_holes(spec: Spec, reaches: Mapping[str, Reach]) -> Iterator[Obstacle]:
         passes = min(route.passes_bytes for _, route in own)
         remedy = f"set the MTU of the interfaces to that of their network{f': {passes} passes' if passes else ''}"
         # With loss, large packets may just have had bad luck. A tunnel sends smaller ones than the card could.
-        certain = not spec.wireguard and any(not route.lost for _, route in own)
+        matters = not spec.wireguard or passes < TUNNEL_PACKET_BYTES
+        certain = matters and any(not route.lost for _, route in own)
         yield (refusal if certain else warning)(Check.MTU, host, what, remedy)
 
 

@@ -157,6 +157,9 @@ def difference(settings: Settings) -> str:
         return f"the peers of {name} are not as written"
     if not _run("ip", "-oneline", "address", "show", "dev", name, "up", "to", address):
         return f"{name} is down, or lacks the address {address}"
+    # The kernel drops it when the interface goes down, and does not bring it back.
+    if missing := [each for each in settings.routes if not _run("ip", "route", "show", each, "dev", name)]:
+        return f"{name} lacks the route to {missing[0]}, the other site"
     return ""
 
 
