@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.common import address_of
+from holdfast.cli.common import address_of, beyond_lab, stay_in_lab
 from holdfast.design.errors import SpecError
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.load import load
+from holdfast.model.errors import UsageError
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
@@ -140,6 +141,21 @@ def test_a_pinned_key_outranks_the_one_seen_before(tmp_path: Path, config: str) 
     asyncio.run(log_in(tmp_path, config))
     with pytest.raises(WireError, match=r"not the one in hosts\.a\.host_key"):
         asyncio.run(log_in(tmp_path, config, f"host_key: '{OTHER_PIN}'"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("only", ["yes", "no"])
+def test_an_identity_file_that_is_missing_is_skipped(tmp_path: Path, only: str) -> None:
+    asyncio.run(log_in(tmp_path, f"IdentityFile ~/gone\n IdentitiesOnly {only}"))
+
+
+def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    address(tmp_path, "public: 203.0.113.2")
+    assert beyond_lab(file, load(file)) == ()
+    address(tmp_path, "public: 203.0.113.2", heading=HEADING)
+    with pytest.raises(UsageError, match=r"203\.0\.113\.2 would lead to real servers"):
+        stay_in_lab(file, load(file))
 
 
 @pytest.mark.slow

@@ -104,7 +104,8 @@ class LabCluster:
 
     def argv(self, *words: str) -> list[str]:
         """The command line of this cluster as an argument vector; options of a verb come after its words."""
-        return [*CLI, *words, "--file", str(self.file)]
+        end = words.index("--") if "--" in words else len(words)
+        return [*CLI, *words[:end], "--file", str(self.file), *words[end:]]
 
     def data(self, *words: str, expect: int | None = 0) -> dict[str, Any]:
         """Run a reading verb and return its JSON."""

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from holdfast.audit import ports, tls
 from holdfast.lab.api import server
 from holdfast.lab.processes import running
 from lab.customers import Customers
@@ -81,3 +82,11 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
     assert not [each for each in server.events(shop.lab.plan.name) if each.outcome == "429"], "it asked too often"
     with measured.in_time():
         visitors.assert_gaps(providers_s + PAGES_BACK_S, shop.design.spec.promises.rto_s)
+
+
+def test_audit_and_prove_work_from_the_outside(shop: RentedCluster) -> None:
+    shop.healthy()
+    found = shop.data("audit", expect=None)
+    said = (each for each in (*found["findings"], *found["unknown"]) if each["check"] in (ports.NAME, tls.NAME))
+    assert [each for each in said if each.get("severity") != "low"] == []
+    shop.holdfast("prove", "--only", "leader-power-off", "-y", timeout_s=400)

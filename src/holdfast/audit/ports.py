@@ -84,7 +84,15 @@ async def try_ports(design: Design, fleet: Fleet, heard: Mapping[str, Iterable[i
     here = asyncio.create_task(asyncio.to_thread(outside))
     asked = Fleet({host: wire for host, wire in fleet.wires.items() if host in heard}, {})
     taken, failures = await each_host(asked, one)
-    return Tried(targets, {"": await here} | taken), failures
+    return Tried(targets, {"": await here} | taken), out_of_reach(design, await here, heard) | failures
+
+
+def out_of_reach(design: Design, taken: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
+    """Return the hosts that took no connection from this computer, and why that is no proof of closed ports."""
+    reached = {address for address, _ in taken}
+    tried_at = {host.name: host.public or host.address for host in map(design.spec.host, hosts)}
+    why = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
+    return {host: why.format(address) for host, address in tried_at.items() if address not in reached}
 
 
 def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tried) -> tuple[AuditFinding, ...]:

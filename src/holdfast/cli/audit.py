@@ -10,7 +10,15 @@ import typer
 from holdfast.audit.audit import audit as audited
 from holdfast.audit.lists import newest_lists
 from holdfast.audit.result import Audit, Severity, compared
-from holdfast.cli.common import CLUSTER_FILE, FileOption, ListsOption, WithoutOption, authority_file, open_cluster
+from holdfast.cli.common import (
+    CLUSTER_FILE,
+    FileOption,
+    ListsOption,
+    WithoutOption,
+    authority_file,
+    open_cluster,
+    stay_in_lab,
+)
 from holdfast.cli.terminal import Format, OutputOption, emit, say
 from holdfast.model.errors import Exit
 from holdfast.runner.cluster import Cluster
@@ -33,6 +41,7 @@ def audit(
     Exit code 3 for findings above low, 5 if a check was inconclusive.
     """
     cluster, former = open_cluster(file, without=without), _former(file)
+    stay_in_lab(file, cluster.design.spec)
     with recorded(file, "audit", cluster.design.digest) as run:
         found = compared(asyncio.run(_audit(cluster, lists)), former)
         run.write(RESULT, found.as_json())

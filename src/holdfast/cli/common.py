@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Annotated
 
@@ -192,10 +193,35 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     # The key of a lab is always on its list.
     listed = () if key == own and not spec.ssh.key else tuple(spec.ssh.operators.values())
     where = Address(host, server.address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
-    if own.exists() or is_lab_copy(file):
+    if _is_lab(file):
         return replace(where, in_lab=True, name=server.public if reached_from_outside(folder) else "")
     user = spec.ssh.user if spec.ssh.names_user else ""
     return replace(where, user=user, name=server.ssh or server.public, jump=spec.ssh.jump, host_key=server.host_key)
+
+
+def _is_lab(file: Path) -> bool:
+    return (file.resolve().parent / FOLDER / LAB_KEY_FILE).exists() or is_lab_copy(file)
+
+
+def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
+    """Return the public and floating addresses of a lab's file that lead to real servers; none without a lab.
+
+    Raises LabError for a lab that plays a provider, except in its outside.
+    """
+    if not _is_lab(file) or reached_from_outside(file.resolve().parent):
+        return ()
+    named = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
+    networks = [site.network for site in spec.by_site]
+    return tuple(each for each in named if each and not any(IPv4Address(each) in own for own in networks))
+
+
+def stay_in_lab(file: Path, spec: Spec) -> None:
+    """Raise UsageError or LabError if scans or visitors that are meant for a lab would reach real servers."""
+    if real := beyond_lab(file, spec):
+        raise UsageError(
+            f"{file}: this folder has a lab, but {', '.join(real)} would lead to real servers; after holdfast lab "
+            "down, let the lab play their provider (holdfast lab up --network), or use a holdfast lab copy"
+        )
 
 
 def is_lab_copy(file: Path) -> bool:

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.cli.common import address_of, authority_file
+from holdfast.cli.common import address_of, authority_file, stay_in_lab
 from holdfast.cli.drill_maintenance import maintenance_of
 from holdfast.cli.lab import lab_of
 from holdfast.cli.progress import Progress
@@ -42,8 +42,9 @@ def lab_under(file: Path, design: Design) -> Lab | None:
 def environment_of(file: Path, design: Design) -> Environment:
     """Return where drills of a cluster are run.
 
-    Raises RunError when its spec does not allow them, VaultError.
+    Raises RunError when its spec does not allow them, VaultError, and what `stay_in_lab` does.
     """
+    stay_in_lab(file, design.spec)
     lab = lab_under(file, design)
     if lab is None and not design.spec.drills_allowed:
         raise RunError(

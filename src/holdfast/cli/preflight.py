@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, open_cluster
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, beyond_lab, open_cluster
 from holdfast.cli.terminal import Format, OutputOption, emit, say, talk
 from holdfast.model.errors import Exit, KnownError
 from holdfast.runner.cluster import Cluster
@@ -59,5 +59,6 @@ def require_fit(cluster: Cluster, plan: Plan) -> None:
 
 async def _examine(cluster: Cluster) -> Preflight:
     first = read_layout(cluster.vault.path.parent) is None and not cluster.without
+    spared = beyond_lab(cluster.file, cluster.design.spec)
     async with cluster.connected() as fleet:
-        return await examine(cluster.design, fleet, cluster.vault.id, first)
+        return await examine(cluster.design, fleet, cluster.vault.id, first, spared)

@@ -8,6 +8,8 @@ import socket
 import tempfile
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
 
 from holdfast.wire.base import Address
 from holdfast.wire.client import asyncssh
@@ -56,12 +58,17 @@ def route_to(where: Address) -> Route:
     return Route(hostname, port, user)
 
 
-def _config(where: Address, user: str, port: int) -> dict[str, str | int | None]:
+def identity_files(where: Address, route: Route) -> list[str] | None:
+    """Return the keys that ``~/.ssh/config`` names, None if it names none. Like OpenSSH, it skips missing ones."""
+    named = None if where.in_lab else _config(where, route.user, route.port).get("IdentityFile")
+    return None if named is None else [each for each in map(os.path.expanduser, named) if Path(each).is_file()]
+
+
+def _config(where: Address, user: str, port: int) -> dict[str, Any]:
     options = asyncssh.SSHClientConnectionOptions(
         config=(), host=where.destination, username=user or (), port=port or (), client_keys=None, known_hosts=None
     )
-    found = options.config.get_options(False)
-    return {name: each for name, each in found.items() if isinstance(each, str | int | None)}
+    return dict(options.config.get_options(False))
 
 
 def _jump(hops: str, hostname: str, port: int) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from holdfast.host import files
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
-from holdfast.wire.route import ProxyError, Route, dialled, route_to
+from holdfast.wire.route import ProxyError, Route, dialled, identity_files, route_to
 
 LOGIN_TIMEOUT_S = 15.0
 KEEPALIVE_S = 5.0
@@ -291,6 +291,8 @@ async def _explained(where: Address) -> AsyncIterator[Route]:
     except asyncssh.PermissionDenied:
         hint = f"; {_ONLY_LISTED}" if where.listed else ""
         raise WireError(f"{where}: SSH refuses the key of user {route.user}{hint}") from None
+    except asyncssh.KeyImportError as error:
+        raise WireError(f"{where}: {where.key or 'an IdentityFile'} is no usable private key: {error}") from error
     except (asyncssh.Error, OSError) as error:
         file = f"{error.filename}: " if isinstance(error, OSError) and error.filename else ""
         raise WireError(f"{where}: {file}{_reason(error)}") from error
@@ -310,6 +312,9 @@ async def _open(where: Address, route: Route, line: socket.socket) -> asyncssh.S
     }
     if where.key:
         login |= {"client_keys": [str(where.key)], "agent_path": None}
+    elif (named := identity_files(where, route)) is not None:
+        # A key with a passphrase is left to the agent.
+        login |= {"client_keys": named, "ignore_encrypted": True}
     return await asyncssh.connect(
         **(_only_listed(where, login) if where.listed else login),
         sock=line,

@@ -29,12 +29,13 @@ TIMEOUT_S = 900.0
 VISITS, VISIT_TIMEOUT_S = 2, 1.5
 
 
-async def examine(design: Design, fleet: Fleet, vault: str, first: bool) -> Preflight:
+async def examine(design: Design, fleet: Fleet, vault: str, first: bool, spared: tuple[str, ...] = ()) -> Preflight:
     """Examine the hosts that are not set up yet. It changes nothing, and leaves nothing behind.
 
     ``vault``: the id of the cluster's vault. ``first``: no host that the cluster has had can hold its address.
+    ``spared``: addresses that this computer must not visit.
     """
-    return await _Examination(design, fleet).run(vault, first)
+    return await _Examination(design, fleet, spared).run(vault, first)
 
 
 def inspection(design: Design, host: str) -> Inspection:
@@ -77,6 +78,7 @@ class _Examination:
 
     design: Design
     fleet: Fleet
+    spared: tuple[str, ...]
     found: list[Obstacle] = field(default_factory=list)
     token: str = field(default_factory=lambda: secrets.token_hex(8))
 
@@ -130,7 +132,9 @@ class _Examination:
                 return await _ask(wire, "reach", Reach, slowness=slowness, **asked)
 
             visitor = Prober(self.token.encode(), VISIT_TIMEOUT_S * slowness, VISITS)
-            outside = visitor.echoes([each for each in public if each in listening])
+            outside = visitor.echoes(
+                [each for each in public if each in listening and each.address not in self.spared]
+            )
             reaches, visited = await asyncio.gather(self._each(placed, reach), outside)
             over.set()
             heard = await self._each(ready, lambda host, _: echoes[host].heard())
