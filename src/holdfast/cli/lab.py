@@ -1,7 +1,7 @@
 """The lab verbs: your cluster in miniature, on this computer."""
 
 import os
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Annotated
 
@@ -38,8 +38,10 @@ def lab_up(
     """Make and start one Debian 13 machine for each host; what is there already stays."""
     with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
         design = open_design(file)
-        lab = new_lab(file, design, bare, network or (Topology.PUBLIC if design.spec.wireguard else None))
-        _refuse_misfit(file, design.spec, lab.plan.topology)
+        topology = network or (Topology.PUBLIC if design.spec.wireguard else lab_of(file, design).plan.topology)
+        # Before the lab's key is made: from then on the folder leads to no real server.
+        _refuse_misfit(file, design.spec, topology)
+        lab = new_lab(file, design, bare, topology)
         lab.up()
     say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
 
@@ -50,7 +52,9 @@ def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
         raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with wireguard, hosts have public addresses only: take --network public")
-    announce = spec.entry.announce
+    announce, vips = spec.entry.announce, [site.entry.vip for site in spec.by_site if site.entry.vip]
+    if topology is Topology.PLAIN and announce and (real := [vip for vip in vips if IPv4Address(vip).is_global]):
+        raise UsageError(f"{file}: announce would lead {real[0]} away from the real servers: use a holdfast lab copy")
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
         raise UsageError(f"{file}: the lab would ask the real provider: add `endpoint: {ENDPOINT}` to announce")
 
