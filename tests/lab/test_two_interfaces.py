@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 
 import pytest
 
@@ -49,11 +50,19 @@ def silent(shop: RentedCluster, host: str, which: int) -> Iterator[None]:
         shop.inside(host, "nft", "delete", "table", "inet", "silence")
 
 
+@cache
+def host_keys(shop: RentedCluster) -> tuple[str, dict[str, str]]:
+    """Return the floating address, and the hosts by their SSH keys. Asked anew, they would add to measured times."""
+    path = "/etc/ssh/ssh_host_ed25519_key.pub"
+    return shop.vip, {shop.inside(host, "cat", path).split()[1]: host for host in shop.hosts}
+
+
 def reached(shop: RentedCluster) -> str:
     """Return the host that answers the outside at the floating address, by its SSH key; "" for none."""
-    shown = attempt(shop.lab.outside_argv(("ssh-keyscan", "-T", "1", "-t", "ed25519", shop.vip))).stdout.split()
-    keys = {host: shop.inside(host, "cat", "/etc/ssh/ssh_host_ed25519_key.pub").split()[1] for host in shop.hosts}
-    return next((host for host, key in keys.items() if key in shown), "")
+    vip, hosts = host_keys(shop)
+    with shop.lab.outside():
+        shown = attempt(("ssh-keyscan", "-T", "1", "-t", "ed25519", vip)).stdout.split()
+    return next((hosts[word] for word in shown if word in hosts), "")
 
 
 def settled_holder(shop: RentedCluster) -> str:
@@ -67,9 +76,8 @@ def settled_holder(shop: RentedCluster) -> str:
 
 def test_the_address_lies_on_the_public_interface(shop: RentedCluster) -> None:
     holder = settled_holder(shop)
-    assert shop.inside(holder, "ip", "-oneline", "address", "show", "to", shop.vip).split()[1] == card(
-        shop, holder, PUBLIC
-    )
+    shown = shop.inside(holder, "ip", "-oneline", "address", "show", "to", shop.vip)
+    assert shown.split()[1] == card(shop, holder, PUBLIC)
 
 
 @pytest.mark.parametrize(("which", "noticed_s"), [(PUBLIC, UPLINK_S), (PRIVATE, 1.0)], ids=["public", "private"])
