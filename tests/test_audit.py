@@ -16,6 +16,7 @@ from holdfast.audit.tracker import Vulnerability, read_exploited, read_vulnerabi
 from holdfast.audit.versions import order_of
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
+from holdfast.design.parse import parse
 from holdfast.views.audit import audit_lines, audit_markdown, audit_page
 from holdfast.views.description.page import page
 from house import ROOT
@@ -195,6 +196,20 @@ def test_a_port_without_a_need_is_found_from_everywhere(design: Design) -> None:
         ("b", "7777/tcp"): Severity.MEDIUM,
         ("c", "9999/tcp"): Severity.LOW,
     }
+
+
+def test_a_port_for_load_balancers_must_take_nobody_else() -> None:
+    edge = "{proxy_protocol: true, trusted_proxies: [10.5.0.8/29, 'fd00::/64']}"
+    layers = f"{{edge: {edge}, app: {{source: app, command: x}}}}"
+    text = f"name: shop\nhosts: {{a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.10}}\nlayers: {layers}\n"
+    design = make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+
+    def found(source: str, here: str = "192.0.2.1") -> list[Severity]:
+        taken = ports.Tried({}, {source: frozenset({("10.5.0.1", 7443)})}, frozenset({here}))
+        return [each.severity for each in ports.judge(design, {}, taken)]
+
+    assert (found(""), found("b")) == ([Severity.HIGH], [Severity.MEDIUM])
+    assert found("c") == found("", here="10.5.0.9") == []
 
 
 def test_the_floating_address_shows_only_what_is_for_everybody(design: Design) -> None:

@@ -1,12 +1,16 @@
 """Open ports, tried from outside, from server to server, and as each server tells itself, against the design."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+import socket
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
 
 from holdfast.audit.facts import Listener
 from holdfast.audit.result import AuditFinding, Check, Severity, Unknown
 from holdfast.design.design import Design
+from holdfast.model.component import Flow
 from holdfast.runner import agent
 from holdfast.runner.fleet import Fleet, each_host
 from holdfast.runner.onhost.connect import OPEN, tried
@@ -22,10 +26,14 @@ Target = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """Attempts to connect, by where they came from ("" for outside), and those that were taken."""
+    """Attempts to connect, by where they came from ("" for outside), and those that were taken.
+
+    ``here``: the addresses from which this computer made its own.
+    """
 
     attempts: Mapping[str, tuple[Target, ...]]
     taken: Mapping[str, frozenset[Target]]
+    here: frozenset[str] = frozenset()
 
 
 def _public(design: Design) -> dict[str, str]:
@@ -33,11 +41,17 @@ def _public(design: Design) -> dict[str, str]:
     return {host.name: host.public for host in design.spec.hosts if host.public}
 
 
-def expected(design: Design, source: str) -> frozenset[Target]:
-    """Return which addresses and TCP ports a host may reach by the design, or everybody for ""."""
-    address = {host.name: host.address for host in design.spec.hosts}
-    own = [each for each in design.flows if each.protocol == "tcp" and each.source in ("", source)]
-    public = _public(design)
+def _admits(flow: Flow, addresses: Collection[str]) -> bool:
+    """Tell whether a flow is for any network, or for one that has one of some addresses."""
+    return not flow.networks or any(ip_address(at) in ip_network(each) for at in addresses for each in flow.networks)
+
+
+def expected(design: Design, source: str, here: Collection[str] = ()) -> frozenset[Target]:
+    """Return which addresses and TCP ports a host may reach by the design; for "", a stranger at ``here``."""
+    address, public = {host.name: host.address for host in design.spec.hosts}, _public(design)
+    origins = [each[source] for each in (address, public) if source in each] if source else here
+    tcp = (each for each in design.flows if each.protocol == "tcp")
+    own = [each for each in tcp if each.source in ("", source) and _admits(each, origins)]
     found = {(address[each.target], each.port) for each in own if each.target != source}
     found |= {(public[each.target], each.port) for each in own if not each.source and each.target in public}
     if vip := design.spec.entry.vip:
@@ -84,7 +98,16 @@ async def try_ports(design: Design, fleet: Fleet, heard: Mapping[str, Iterable[i
     here = asyncio.create_task(asyncio.to_thread(outside))
     asked = Fleet({host: wire for host, wire in fleet.wires.items() if host in heard}, {})
     taken, failures = await each_host(asked, one)
-    return Tried(targets, {"": await here} | taken), out_of_reach(design, await here, heard) | failures
+    origins = frozenset(filter(None, map(_origin_towards, {address for address, _ in targets[""]})))
+    return Tried(targets, {"": await here} | taken, origins), out_of_reach(design, await here, heard) | failures
+
+
+def _origin_towards(address: str) -> str:
+    """Return the address of this computer on its route to another one; "" without a route. Nothing is sent."""
+    with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as line:
+        line.connect((address, 1))
+        return str(line.getsockname()[0])
+    return ""
 
 
 def out_of_reach(design: Design, taken: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
@@ -100,7 +123,7 @@ def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tr
     names = {at: host.name for host in design.spec.hosts for at in (host.address, host.public) if at}
     reached: dict[tuple[str, str, int], list[str]] = {}
     for source, taken in sorted(found.taken.items()):
-        for address, port in sorted(taken - expected(design, source)):
+        for address, port in sorted(taken - expected(design, source, found.here)):
             reached.setdefault((names.get(address, address), "tcp", port), []).append(source)
     programs = {
         (host, each.protocol, each.port): each.program
@@ -114,23 +137,29 @@ def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tr
     strange = {
         each for each in {*reached, *(programs.keys() - wanted)} if each[0] in names.values() or each[2] not in own
     }
-    return tuple(_finding(port, reached.get(port, []), programs.get(port)) for port in sorted(strange))
+    limited = {(each.target, each.protocol, each.port): each.networks for each in design.flows if each.networks}
+    return tuple(
+        _finding(port, reached.get(port, []), programs.get(port), limited.get(port, ())) for port in sorted(strange)
+    )
 
 
-def _finding(port: tuple[str, str, int], sources: list[str], program: str | None) -> AuditFinding:
+def _finding(
+    port: tuple[str, str, int], sources: list[str], program: str | None, networks: tuple[str, ...]
+) -> AuditFinding:
     host, protocol, number = port
+    why = f"though it is only for {', '.join(networks)}" if networks else "and nothing in the design needs it"
     if "" in sources:
-        severity, what = Severity.HIGH, "is open to everybody, and nothing in the design needs it"
+        severity, what = Severity.HIGH, f"is open to everybody, {why}"
     elif sources:
-        severity, what = Severity.MEDIUM, "is open to other servers, and nothing in the design needs it"
+        severity, what = Severity.MEDIUM, f"is open to other servers, {why}"
     else:
         severity, what = Severity.LOW, "has a listener that nothing needs; only the firewall blocks it"
     who = f"{program or 'a program'} listens" if program is not None else "the server reports no listener"
     names = [each or "outside" for each in dict.fromkeys(sources)]
     evidence = f"{who}; it accepted a connection from {', '.join(names)}" if names else who
-    remedy = f"stop the listener ({program or 'see ss -tulpn'})"
-    if sources:
-        remedy += "; holdfast apply removes firewall rules that were added by hand"
+    stop = () if networks else (f"stop the listener ({program or 'see ss -tulpn'})",)
+    close = ("holdfast apply removes firewall rules that were added by hand",) if sources else ()
+    remedy = "; ".join((*stop, *close))
     return AuditFinding(
         NAME, f"{number}/{protocol}", severity, f"port {number}/{protocol} {what}", evidence, remedy, (host,)
     )
