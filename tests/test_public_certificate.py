@@ -27,7 +27,7 @@ from holdfast.components.dehydrated.service.renewal import Turn, is_due, turn
 from holdfast.components.dehydrated.service.settings import Dns, Edge, Settings
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
-from holdfast.host import commands, peers, records
+from holdfast.host import commands, files, peers, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 from holdfast.model.member import Member
@@ -167,6 +167,25 @@ def test_a_new_name_that_leads_elsewhere_does_not_stop_the_renewal(edges: Edges)
     assert edges.renew("a") == ["not for elsewhere.example.org: it leads elsewhere"]
     assert edges.orders == [f"{SHOP} elsewhere.example.org", SHOP]
     assert edges.agree("abc")
+
+
+@pytest.mark.slow
+def test_hosts_with_a_certificate_each_from_the_former_version_keep_the_newest(edges: Edges) -> None:
+    former = {host: bundle(SHOP, age_days=age) for host, age in zip("abc", (9, 3, 6), strict=True)}
+    for host, made in former.items():
+        own = edges.hosts[host]
+        files.replace(own.state / "certs/edge/fullchain.pem", made.chain)
+        files.replace(own.state / "certs/edge/privkey.pem", made.key)
+        own.edge.certificate.write_text(made.chain)
+        own.edge.key.write_text(made.key)
+    # The apply reaches one host after the other.
+    edges.dead.update("abc")
+    for host in "abc":
+        edges.dead.remove(host)
+        assert edges.renew(host) == [""]
+    assert holds_within(lambda: former["b"].chain in edges.hosts["a"].edge.certificate.read_text(), 20)
+    assert edges.agree("abc")
+    assert edges.orders == []
 
 
 def test_the_same_certificate_is_not_ordered_again_soon(edges: Edges) -> None:

@@ -204,6 +204,10 @@ class LabCluster:
         """Put an empty machine in the place of one."""
         self.power("off", host)
         shutil.rmtree(directory(self.lab.plan.name, host))
+        self.make_machines()
+
+    def make_machines(self) -> None:
+        """Make and start those that are missing."""
         self.holdfast("lab", "up")
 
     def replace(self, host: str) -> str:

@@ -21,14 +21,22 @@ NAME = "shop.example.org"
 APP = f"{{source: mirror, command: python3 mirror.py, domains: [{NAME}]}}"
 
 
+class SmallCluster(LabCluster):
+    """Its machines come from the image of the shared cluster: another one would have to be built."""
+
+    def make_machines(self) -> None:
+        example = make_design(load(ROOT / "cluster.yaml"))
+        Lab(replace(new_lab(self.file, self.design).plan, packages=example.packages()), print).up()
+
+
 @contextmanager
 def machines(folder: Path, spec: str) -> Iterator[LabCluster]:
-    """Make machines from the image of the shared cluster: another one would have to be built."""
+    """Yield a cluster whose machines are there while the block runs."""
     shutil.copytree(ROOT / "tests/data/mirror", folder / "mirror")
-    made, example = LabCluster(folder, spec), make_design(load(ROOT / "cluster.yaml"))
-    lab = Lab(replace(new_lab(made.file, made.design).plan, packages=example.packages()), print)
+    made = SmallCluster(folder, spec)
+    lab = new_lab(made.file, made.design)
     try:
-        lab.up()
+        made.make_machines()
         yield made
     finally:
         lab.down()

@@ -1,11 +1,13 @@
 """Visitors come through a TCP balancer, or by IPv6. This computer is the balancer."""
 
 import json
+import socket
+import ssl
 from collections.abc import Iterator
+from http.client import HTTPResponse
 
 import pytest
 
-from holdfast.lab.computer import run
 from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until, visit
 
@@ -32,14 +34,25 @@ def edges(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield made
 
 
+def through_balancer(edges: LabCluster, port: int) -> tuple[int, bytes]:
+    """Return status and body for a visitor who lies in headers. Not by curl: that of Debian 12 names no visitor."""
+    lies = "X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: https\r\n"
+    with socket.create_connection((A, port), 10) as plain:
+        plain.sendall(f"PROXY TCP4 {VISITOR} {A} 50000 {port}\r\n".encode())
+        trust = ssl.create_default_context(cafile=edges.authority)
+        with trust.wrap_socket(plain, server_hostname=NAME) if port == 7443 else plain as line:
+            line.sendall(f"GET / HTTP/1.1\r\nHost: {NAME}\r\n{lies}\r\n".encode())
+            with HTTPResponse(line) as answer:
+                answer.begin()
+                return answer.status, answer.read()
+
+
 def test_only_the_balancer_can_say_who_the_visitor_is(edges: LabCluster) -> None:
-    lies = ("-H", "X-Forwarded-For: 192.0.2.1", "-H", "X-Forwarded-Proto: https")
-    told = (*HOST, *lies, "--haproxy-clientip", VISITOR)
-    seen = json.loads(run(["curl", "-fsSk", "--noproxy", "*", *told, f"https://{A}:7443/"]))
+    seen = json.loads(through_balancer(edges, 7443)[1])
     assert (seen["x-forwarded-for"], seen["x-forwarded-proto"]) == (VISITOR, "https")
-    assert run([*CODE, *told, f"http://{A}:7080/"]) == "308"
-    assert visit(edges, A, *lies)["x-forwarded-for"] == f"{NETWORK}.1"
-    assert edges.inside("b", *CODE, *told, f"https://{A}:7443/", check=False) == "000"
+    assert through_balancer(edges, 7080)[0] == 308
+    assert visit(edges, A, "-H", f"X-Forwarded-For: {VISITOR}")["x-forwarded-for"] == f"{NETWORK}.1"
+    assert edges.inside("b", *CODE, *HOST, "--haproxy-protocol", f"https://{A}:7443/", check=False) == "000"
 
 
 def test_a_network_of_64_bits_is_one_client(edges: LabCluster) -> None:

@@ -96,7 +96,9 @@ def test_the_site_that_no_name_leads_to_orders_the_certificate_for_both(sites: L
         pebble.introduce(sites)
         # Only this host finds the name, so only it can order.
         sites.inside(standby, "tee", "-a", "/etc/hosts", stdin=f"{in_dns()} {NAME}\n")
-        sites.inside(standby, "systemctl", "restart", "edge-acme", timeout_s=180)
+        # The first start may only join a round that has looked for the name before.
+        for _ in range(2):
+            sites.inside(standby, "systemctl", "start", "edge-acme", timeout_s=180)
         trust = ("--cacert", str(pebble.root))
         seconds_until(lambda: all("server" in visit(sites, each, *trust) for each in (NORTH, SOUTH)))
         assert pebble.issued == 1
