@@ -137,7 +137,7 @@ def judge(design: Design, listening: Mapping[str, Iterable[Listener]], found: Tr
     strange = {
         each for each in {*reached, *(programs.keys() - wanted)} if each[0] in names.values() or each[2] not in own
     }
-    limited = {(each.target, each.protocol, each.port): each.networks for each in design.flows if each.networks}
+    limited = {(each.target, str(each.protocol), each.port): each.networks for each in design.flows if each.networks}
     return tuple(
         _finding(port, reached.get(port, []), programs.get(port), limited.get(port, ())) for port in sorted(strange)
     )
