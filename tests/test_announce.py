@@ -78,3 +78,17 @@ def test_sites_take_turns_only_at_an_address_that_they_share(south: str, by_term
     ]
     assert context.spec.entry.announce
     assert bool(settings(context, context.spec.entry.announce)["in_charge"]) is by_term
+
+
+def test_dns_names_the_public_addresses_of_hosts_in_a_tunnel() -> None:
+    text = """name: shop
+wireguard: true
+sites: {north: {}, south: {standby: true}}
+hosts: {a: 203.0.113.11, b: 203.0.113.12, z: {public: 198.51.100.11, site: south}}
+layers:
+  edge: {announce: {dns: 192.0.2.53, key: k}}
+  app: {source: shop, command: serve, domains: [shop.example.org]}
+"""
+    context = make_design(spec_of(text)).contexts[Member("announcer", "a")]
+    assert context.spec.entry.announce
+    assert settings(context, context.spec.entry.announce)["addresses"] == ["203.0.113.11", "203.0.113.12"]
