@@ -52,9 +52,15 @@ def _refuse_misfit(file: Path, spec: Spec, topology: Topology) -> None:
         raise UsageError(f"{file}: the network public has no private addresses: add `wireguard: true`")
     if topology is not Topology.PUBLIC and spec.wireguard:
         raise UsageError(f"{file}: with wireguard, hosts have public addresses only: take --network public")
-    announce, vips = spec.entry.announce, [site.entry.vip for site in spec.by_site if site.entry.vip]
-    if topology is Topology.PLAIN and announce and (real := [vip for vip in vips if IPv4Address(vip).is_global]):
-        raise UsageError(f"{file}: announce would lead {real[0]} away from the real servers: use a holdfast lab copy")
+    announce = spec.entry.announce
+    # Only a provider's API can be replaced by the lab's. A command or a name server would be the real one.
+    if announce and (topology is Topology.PLAIN or not announce.provider):
+        named = (announce.dns, *(site.entry.vip for site in spec.by_site), *(host.public for host in spec.hosts))
+        if real := [each for each in named if each and IPv4Address(each).is_global]:
+            raise UsageError(
+                f"{file}: {real[0]} is a real address, and announce would lead customers away from the real servers: "
+                "use a holdfast lab copy"
+            )
     if topology is not Topology.PLAIN and announce and announce.provider and announce.endpoint != ENDPOINT:
         raise UsageError(f"{file}: the lab would ask the real provider: add `endpoint: {ENDPOINT}` to announce")
 

@@ -1,6 +1,7 @@
 """The person or program at the other end: data on stdout, talk on stderr, questions, and how a verb ends."""
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -35,16 +36,22 @@ YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 
 out = Console()
 talk = Console(stderr=True, highlight=False)
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+def _harmless(text: str) -> str:
+    """Errors and events quote servers, whose words must not steer a terminal. Lines and tabs stay."""
+    return _CONTROL.sub("", text)
 
 
 def complain(text: str) -> None:
     """Print an error, as it is, on stderr."""
-    talk.print(text, style="red", markup=False, soft_wrap=True)
+    talk.print(_harmless(text), style="red", markup=False, soft_wrap=True)
 
 
 def say(text: str) -> None:
     """Print a sentence for the person at the terminal, on stderr."""
-    talk.print(text, markup=False, soft_wrap=True)
+    talk.print(_harmless(text), markup=False, soft_wrap=True)
 
 
 def emit(form: Format, data: Any, picture: RenderableType) -> None:
@@ -69,7 +76,7 @@ def tell(event: Event) -> None:
             say(event.text)
         return
     clear = "\x1b[1A\x1b[2K" if event.waiting else ""
-    sys.stderr.write(clear + event.text[: talk.width - 1] + "\n")
+    sys.stderr.write(clear + _harmless(event.text)[: talk.width - 1] + "\n")
 
 
 def confirm(question: str, yes: bool) -> None:

@@ -83,7 +83,6 @@ def firewall(plan: LabPlan) -> str:
     private, inner = _set(private_networks(plan)), bridge_name(plan.name)
     forward = [
         f'oifname "{UPLINK}" ip daddr {private} drop',
-        f'oifname "{UPLINK}" ip daddr {_set(imitated(plan))} drop',
         f'oifname {{ "{UPLINK}", "{TO_OUTSIDE}" }} ip saddr {private} drop',
         f'iifname "{UPLINK}" ct state != {{ established, related }} drop',
         # This computer's own way out may be narrower than the provider's.
@@ -95,6 +94,11 @@ def firewall(plan: LabPlan) -> str:
         "filter hook prerouting priority raw": [f'iifname "{TO_OUTSIDE}" ip daddr {private} drop'],
         "filter hook forward priority filter": forward,
         "nat hook postrouting priority srcnat": [f'oifname "{UPLINK}" masquerade'],
+        # The forward chain does not see the provider's own answers, and a packet of no connection is not masqueraded.
+        "filter hook postrouting priority srcnat + 1": [
+            f'oifname "{UPLINK}" ip daddr {_set(imitated(plan))} drop',
+            f'oifname "{UPLINK}" ip saddr != {uplink(plan).machines[0].address} drop',
+        ],
     }
     one_to_one = {each.public: each.address for each in plan.machines if plan.topology is Topology.NAT}
     return "".join(

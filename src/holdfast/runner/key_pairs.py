@@ -13,8 +13,11 @@ from holdfast.runner.fleet import Fleet, each_host
 from holdfast.wire.base import Wire
 
 TIMEOUT_S = 60.0
-# What a host says goes into the files of all others: nothing but keys of 32 bytes in base64.
-_KEY = re.compile("[A-Za-z0-9+/]{43}=")
+# What a host says goes into the files of all others: nothing but keys of 32 bytes in base64. The last two bits
+# must be zero, or the others could load none of their peers.
+_KEY = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
+# That in use, and the next one.
+MOST_KEYS = 2
 
 
 def _on(design: Design, host: str) -> list[KeyPair]:
@@ -33,7 +36,7 @@ async def public_keys(design: Design, fleet: Fleet) -> dict[str, str]:
             # A new host lacks the program. env has an exit code for that; sudo has none.
             said = await wire.run(("env", *pair.show), timeout_s=TIMEOUT_S)
             keys = said.stdout.split()
-            if not all(map(_KEY.fullmatch, keys)):
+            if len(keys) > MOST_KEYS or not all(map(_KEY.fullmatch, keys)):
                 raise RunError(f"{host}: {' '.join(pair.show)} prints something else than public keys")
             if said.exit_code in (0, NOT_FOUND):
                 found[pair.name] = " ".join(keys)

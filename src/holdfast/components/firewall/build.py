@@ -66,6 +66,7 @@ def rules(context: Context) -> str:
         "firewall.nft.j2",
         ssh_port=context.spec.ssh.port,
         members=[host.address for host in context.spec.hosts],
+        others=[host.address for host in context.spec.hosts if host.name != context.host.name],
         tunnel=TUNNEL,
         tunnelled=[str(each.network) for each in context.spec.sites or (context.spec,) if context.spec.wireguard],
         flows=[each for flow in incoming for each in rules_of(context.spec, flow)],

@@ -200,8 +200,8 @@ class Lines:
         with suppress(BlockingIOError):
             while self.adverts:
                 data, (sender, _) = self.adverts.recvfrom(2048)
-                # After the header of IP: version and type, router, priority.
-                _, router, priority = data[4 * (data[0] & 15) :][:3]
+                # After the header of IP: version and type, router, priority. It may be too short.
+                _, router, priority = (data[4 * (data[0] & 15) :] + bytes(3))[:3]
                 if router == self.router and sender in self.names:
                     self.peers.hear(self.names[sender], priority, time.monotonic())
 
