@@ -98,6 +98,16 @@ def test_hetzner_moves_the_address_once_and_is_waited_for(cloud: Cloud, hetzner:
     assert cloud.orders == [{"server": OWN}]
 
 
+def test_a_new_holder_takes_back_what_the_former_one_had_on_its_way(
+    cloud: Cloud, hetzner: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(announce, "holds", lambda _: True)
+    monkeypatch.setattr(announce, "SETTLE_S", 0.0)
+    cloud.answers[LIST] = [floating(OWN), floating(OWN), floating(OTHER)]
+    assert announce.attempt(replace(hetzner, holder=hetzner.key, takes_s=5))
+    assert cloud.orders == [{"server": OWN}]
+
+
 def test_digitalocean_moves_what_is_elsewhere_or_on_its_way(cloud: Cloud, hetzner: Settings) -> None:
     cloud.answers = {
         RESERVED: [reserved(None), reserved(OWN), reserved(OWN, locked=True), reserved(OTHER)],
@@ -172,5 +182,5 @@ def test_pauses_keep_within_the_limits(cloud: Cloud, hetzner: Settings) -> None:
     assert announce.pause_s(hetzner, 1, Failed()) == 0
     cloud.answers[LIST] = [429]
     with pytest.raises(providers.Refused) as refused:
-        announce.lead(hetzner, "", may_move=True)
+        announce.lead(hetzner, "", is_news=True, may_move=True)
     assert announce.pause_s(hetzner, 1, refused.value) == 45

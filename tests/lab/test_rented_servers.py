@@ -34,14 +34,17 @@ def customers(shop: RentedCluster, avoiding: str = "") -> Customers:
     return Customers(f"https://{address}", shop.authority, 20.0, 5.0, domain=spec.domains[0])
 
 
+def moves(shop: RentedCluster) -> list[server.Event]:
+    return [each for each in server.events(shop.lab.plan.name) if each.outcome == server.MOVED]
+
+
 def providers_time_s(shop: RentedCluster, since_s: float) -> float:
     """From the new holder's first request until the address has arrived, refusals included; 0 without an API."""
     events = [each for each in server.events(shop.lab.plan.name) if each.at_s > since_s]
     if not shop.design.spec.entry.moved_by_provider:
         return 0.0
-    moves = [each for each in events if each.outcome == server.MOVED]
-    assert len(moves) == 1, events
-    return moves[0].at_s - min(each.at_s for each in events if each.host == moves[0].host)
+    assert [each for each in moves(shop) if each in events] == [move := moves(shop)[-1]], events
+    return move.at_s - min(each.at_s for each in events if each.host == move.host)
 
 
 def test_all_servers_reboot(shop: RentedCluster, measured: Measured) -> None:
@@ -66,6 +69,8 @@ def test_the_host_with_leader_and_address_loses_its_power(shop: RentedCluster, m
     if shop.leader("postgres") != host:
         shop.holdfast("switchover", "--to", host, "-y")
     assert shop.leader("postgres", seen=shop.healthy()) == host
+    if shop.design.spec.entry.moved_by_provider:
+        seconds_until(lambda: moves(shop)[-1].host == host, 20)
     with shop.lab.outside(), customers(shop, avoiding=host) as visitors:
         visitors.shop_calmly()
         cut_s = time.monotonic()

@@ -63,10 +63,24 @@ def must_leave(settings: Settings, done: Path) -> bool:
     return settings.can_ask and is_alone and time.time() - done.stat().st_mtime < LEFT_S
 
 
-def lead(settings: Settings, term: str, may_move: bool) -> None:
+def way_of(settings: Settings, term: str) -> Hetzner | DigitalOcean | Hook:
+    """Return what leads customers here."""
+    return api_of(settings) if settings.provider else Hook(settings, term)
+
+
+def stays(settings: Settings, term: str) -> bool:
+    """Return whether the address stays here for as long as a move takes: the former holder may have ordered one."""
+
+    def is_gone() -> bool:
+        return claim(settings) != term or not way_of(settings, term).is_here()
+
+    return not holds_within(is_gone, settings.takes_s, interval_s=POLL_S)
+
+
+def lead(settings: Settings, term: str, is_news: bool, may_move: bool) -> None:
     """Ask where the address is, move it if it is elsewhere, and wait until it is here. Raises one of `TROUBLE`."""
-    way = api_of(settings) if settings.provider else Hook(settings, term)
-    if way.is_here():
+    way = way_of(settings, term)
+    if way.is_here() and (not (is_news and settings.holder) or stays(settings, term)):
         return
     if not may_move:
         raise Failed(
@@ -97,7 +111,7 @@ def announce(settings: Settings, term: str | None) -> None:
     done, wanted = Path(settings.state, "done"), f"{term} {settings}"
     is_news = not done.exists() or done.read_text() != wanted
     if term is not None and (is_news or settings.holder or settings.can_ask):
-        lead(settings, term, may_move=is_news or not must_leave(settings, done))
+        lead(settings, term, is_news, may_move=is_news or not must_leave(settings, done))
     if term is None or claim(settings) != term:
         done.unlink(missing_ok=True)
         return
