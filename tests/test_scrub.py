@@ -95,6 +95,7 @@ def due(cause: str, for_s: int) -> dict[str, object]:
         (due(scrubbing.UNCLEAN, 5), State.STARTING, "being compared"),
         (due(scrubbing.UNCLEAN, 900), State.OK, "being compared"),
         (due(scrubbing.ROUTINE, 900), State.OK, ""),
+        (last(cause=scrubbing.FIRST, healed=28), State.OK, ""),
         (due(scrubbing.ROUTINE, 3 * 86400), State.OK, "overdue"),
         ({"file_system": "xfs"}, State.OK, "not on ext4"),
         ({"synchronous": False}, State.OK, "holdfast apply"),

@@ -59,8 +59,10 @@ def kind(packet):
 
 with open("/root/capture", "w", buffering=1) as notes:
     while True:
-        packet, (_, protocol, *_) = line.recvfrom(128)
-        if protocol == 0x800 and (note := (packet[12:16], packet[16:20], kind(packet))) not in seen:
+        packet, (_, protocol, addressee, *_) = line.recvfrom(128)
+        # The lab's bridge floods what is sent to a machine that is off, such as the operator's SSH.
+        is_ours = protocol == 0x800 and addressee != socket.PACKET_OTHERHOST
+        if is_ours and (note := (packet[12:16], packet[16:20], kind(packet))) not in seen:
             seen.add(note)
             print(*map(socket.inet_ntoa, note[:2]), note[2], file=notes)
 """
@@ -89,7 +91,8 @@ def nothing_but_wireguard(cluster: LabCluster) -> Iterator[None]:
         cluster.inside("z", "systemctl", "stop", "capture", check=False)
     north = {host.public for host in spec.at("north").hosts} | {host.address for host in spec.hosts}
     notes = map(str.split, cluster.inside("z", "cat", "/root/capture").splitlines())
-    assert {kind for *ends, kind in notes if north.intersection(ends)} == {"wireguard"}
+    between = [note for note in notes if north.intersection(note)]
+    assert {kind for *_, kind in between} == {"wireguard"}, between
 
 
 @contextmanager

@@ -146,7 +146,7 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host")
     elif not options.vip and not options.balanced:
         what = "no floating address: clients of an edge host that dies are not redirected to another one"
-        remedy = "set vip to an unused address of the network; or name a load balancer in trusted_proxies"
+        remedy = "set vip to a floating address; or name a load balancer in trusted_proxies"
         yield Finding(what, ", ".join(hosts), remedy)
     if options.server_name != "_" and spec.domains and not covers(spec.domains, options.server_name.lower()):
         what = f"visitors of {options.server_name} get a 404: no application has this domain"

@@ -21,7 +21,7 @@ from .volume import brick_hosts, reached
 UNIT = "holdfast-files-scrub.service"
 # There from when a scrub is due until one has ended; it says why.
 DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
-UNCLEAN, ROUTINE = "unclean stop", "routine"
+UNCLEAN, ROUTINE, FIRST = "unclean stop", "routine", "first"
 EVERY_S, RETRY_S = 7 * 24 * 3600, 3600
 NAMED = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
@@ -97,7 +97,8 @@ def scrub() -> None:
         for path in paths[:NAMED]:
             print(f"{word}: {path!a}")
     print(f"the bricks were compared: {len(healed)} files were healed, {len(differing)} still differ")
-    cause = DUE.read_text() if DUE.exists() else ROUTINE
+    # The first one meets new bricks that are still being filled, which says nothing of the disks.
+    cause = FIRST if not REPORT.exists() else DUE.read_text() if DUE.exists() else ROUTINE
     report = Report(time.time(), cause, len(healed), len(differing), ascii(differing[0]) if differing else "")
     records.write(REPORT, report)
     files.remove(DUE)
