@@ -43,7 +43,8 @@ def providers_time_s(shop: RentedCluster, since_s: float) -> float:
     events = [each for each in server.events(shop.lab.plan.name) if each.at_s > since_s]
     if not shop.design.spec.entry.moved_by_provider:
         return 0.0
-    assert [each for each in moves(shop) if each in events] == [move := moves(shop)[-1]], events
+    move = moves(shop)[-1]
+    assert [each for each in moves(shop) if each in events] == [move], events
     return move.at_s - min(each.at_s for each in events if each.host == move.host)
 
 
