@@ -73,8 +73,22 @@ MISTAKES = {
     "a shut TCP port": dropped("tcp dport 2380", "reach", "TCP 2380"),
     "no UDP": dropped(f"ip saddr {NETWORK}.11 meta l4proto udp", "reach", "UDP"),
     "no VRRP": dropped("ip protocol 112", "vrrp", "112"),
-    "an MTU black hole": dropped(f"ip saddr {NETWORK}.11 meta length gt 1400", "mtu", "vanish"),
+    "an MTU black hole": dropped(f"ip saddr {NETWORK}.11 meta length gt 1300", "mtu", "vanish"),
     "loss": dropped(f"ip saddr {NETWORK}.11 numgen inc mod 7 == 0", "loss", "lost", refuses=False),
+    "a route into a dead VPN": Mistake(
+        f"ip link add vpn0 up type bridge; ip route add {NETWORK}.11 dev vpn0", "ip link del vpn0", "reach", "TCP"
+    ),
+    "a tiny volume for data": mounted("-t tmpfs -o size=200m none", "/var/lib/postgresql", "disk", "209 MB"),
+    "/tmp closed": Mistake("chmod 755 /tmp", "chmod 1777 /tmp", "mount", "/tmp has mode"),
+    "a masked engine": Mistake(
+        "systemctl mask nginx", "systemctl unmask nginx", "services", "masked nginx", refuses=False
+    ),
+    "data of another cluster": Mistake(
+        "install -D /dev/null /var/lib/etcd/old/db", "rm -r /var/lib/etcd/old", "services", "earlier", refuses=False
+    ),
+    "SSH with passwords": written(
+        "/etc/ssh/sshd_config.d/00-open.conf", "PasswordAuthentication yes", "login", "passwords", refuses=False
+    ),
     "the floating address in use": Mistake(
         f"ip address add {NETWORK}.100/32 dev host0", f"ip address del {NETWORK}.100/32 dev host0", "vip", "in use"
     ),

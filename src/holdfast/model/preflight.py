@@ -134,6 +134,7 @@ class Facts:
     filters: tuple[str, ...]
     needs_reboot: bool
     forwards_ports: bool
+    accepts_passwords: bool = False
     masked: tuple[str, ...] = ()
     in_use: tuple[str, ...] = ()
 

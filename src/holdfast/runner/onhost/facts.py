@@ -46,6 +46,7 @@ def answer(request: Data) -> Data:
     asked = records.load(Inspection, request["inspection"])
     os.environ["RES_OPTIONS"] = "timeout:2 attempts:2"
     container = ask(["systemd-detect-virt", "--container", "--quiet"]).ok
+    sshd = ask(["sshd", "-T"]).stdout
     found = places((*asked.paths, *asked.data))
     # Before apt and the others have work for disk and memory.
     flush_s, (memory_bytes, available_bytes) = flush_time_s("/var/lib"), memory()
@@ -71,7 +72,8 @@ def answer(request: Data) -> Data:
             failed=units("--failed"),
             filters=filters(ask(["nft", "--json", "list", "ruleset"]).stdout),
             needs_reboot=needs_reboot(container),
-            forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", ask(["sshd", "-T"]).stdout),
+            forwards_ports=not re.search("allowtcpforwarding no|disableforwarding yes", sshd),
+            accepts_passwords="passwordauthentication yes" in sshd,
             masked=tuple(each for each in asked.units if Path(UNITS, each).resolve() == Path(os.devnull)),
             in_use=tuple(filter(has_data, asked.data)),
             time_servers=told.result(),

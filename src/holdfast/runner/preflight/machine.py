@@ -229,6 +229,9 @@ def services(host: str, facts: Facts) -> Iterator[Obstacle]:
         yield warning(Check.SERVICES, host, what, "mend or disable it, then: systemctl reset-failed")
     if facts.needs_reboot:
         yield warning(Check.SERVICES, host, "an update waits for a reboot", "reboot it now, while it serves nobody")
+    if facts.accepts_passwords:
+        remedy = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, and reload ssh"
+        yield warning(Check.LOGIN, host, "SSH accepts passwords, which attackers can guess", remedy)
     if not facts.forwards_ports:
         what = "sshd forwards no ports, which holdfast console, tunnel and drill need"
         yield warning(Check.LOGIN, host, what, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
