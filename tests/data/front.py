@@ -106,6 +106,7 @@ def settings(folder: Path) -> Path:
         "/etc/nginx/nginx.conf",
         (r"listen 443", f"listen {DOOR}"),
         (r"listen 80\b", "listen 1080"),
+        (r"include \S+/ipv6-\S+;", ""),
         (r"127\.0\.0\.1:7903", f"127.0.0.1:{NOWHERE}"),
         (r" +server \S+ backup max_fails=0;\n", ""),
         (r"/run/haproxy", str(folder)),

@@ -8,10 +8,10 @@ from holdfast.design.design import Design
 from holdfast.model.parts import File, values_in
 from holdfast.model.spec import Ssh
 from holdfast.model.ssh_keys import fingerprint
+from holdfast.model.warnings import KEYS_ONLY
 
 SECRETS, ACCOUNTS, SSH = "files with secrets", "accounts and keys", "SSH"
 RSA_BITS = 2048
-PASSWORDS = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
 
 
 def secret_files(design: Design, host: str) -> dict[str, File]:
@@ -97,7 +97,7 @@ def _ssh(host: str, settings: Mapping[str, str]) -> Iterator[AuditFinding]:
         severity = Severity.HIGH if empty else Severity.MEDIUM
         what = "SSH accepts passwords, which attackers can guess"
         yield AuditFinding(
-            SSH, "passwords", severity, what, f"sshd -T says {' and '.join(ways)} yes", PASSWORDS, (host,)
+            SSH, "passwords", severity, what, f"sshd -T says {' and '.join(ways)} yes", KEYS_ONLY, (host,)
         )
 
 

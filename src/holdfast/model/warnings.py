@@ -3,6 +3,9 @@
 from collections.abc import Iterable, Mapping
 from enum import Enum, unique
 
+# What mends `Code.SSH_PASSWORD_LOGIN`. sshd takes the first value that it reads, so the file's name sorts first.
+KEYS_ONLY = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
+
 
 @unique
 class Code(Enum):

@@ -6,6 +6,7 @@ from holdfast.design.design import Design
 from holdfast.model.preflight import TEMPORARY, Facts, Packages, Place
 from holdfast.model.spec import Spec
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
+from holdfast.model.warnings import KEYS_ONLY
 from holdfast.runner.preflight.findings import Check, Obstacle, refusal, warning
 from holdfast.runner.preflight.system import DEBIAN, SUITE
 
@@ -230,8 +231,7 @@ def services(host: str, facts: Facts) -> Iterator[Obstacle]:
     if facts.needs_reboot:
         yield warning(Check.SERVICES, host, "an update waits for a reboot", "reboot it now, while it serves nobody")
     if facts.accepts_passwords:
-        remedy = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, and reload ssh"
-        yield warning(Check.LOGIN, host, "SSH accepts passwords, which attackers can guess", remedy)
+        yield warning(Check.LOGIN, host, "SSH accepts passwords, which attackers can guess", KEYS_ONLY)
     if not facts.forwards_ports:
         what = "sshd forwards no ports, which holdfast console, tunnel and drill need"
         yield warning(Check.LOGIN, host, what, "set AllowTcpForwarding yes in /etc/ssh/sshd_config")
