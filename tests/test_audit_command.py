@@ -12,7 +12,7 @@ from clikit import Desk, a_shop
 from holdfast.audit import ports, tls
 from holdfast.audit.lists import EXPLOITED, TRACKER_FILE
 from holdfast.model.errors import Exit
-from holdfast.runner.onhost.connect import REFUSED, Target
+from holdfast.runner.onhost.connect import OPEN, REFUSED, Target
 from holdfast.wire.base import NotSentError
 from test_audit import ANSWER, NOW, TRACKER, packed
 
@@ -24,13 +24,13 @@ def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     for machine in made.machines.values():
         machine.tells = {"audit": ANSWER | {"lists_s": 4e9}, "connect": {"tried": []}}
 
-    def nobody(targets: Sequence[Target], _wait_s: float = 0) -> dict[Target, str]:
-        return dict.fromkeys(targets, REFUSED)
+    def only_ssh(targets: Sequence[Target], _wait_s: float = 0) -> dict[Target, str]:
+        return {each: OPEN if each[1] == 22 else REFUSED for each in targets}
 
     async def no_internet(*_words: object, **_more: object) -> None:
         raise NotSentError("no route")
 
-    monkeypatch.setattr(ports, "tried", nobody)
+    monkeypatch.setattr(ports, "tried", only_ssh)
     monkeypatch.setattr(tls, "handshake_all", lambda *_: ())
     monkeypatch.setattr("holdfast.wire.http.HttpDoor.ask", no_internet)
     return made
