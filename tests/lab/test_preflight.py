@@ -1,12 +1,15 @@
 """Mistakes that rented servers have, planted one at a time: the preflight names each, and changes nothing."""
 
+import shutil
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from holdfast.model.errors import Exit
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from lab.cluster import LabCluster, own_cluster, spec_of
 from lab.measurements import Measured
 
@@ -131,13 +134,13 @@ def test_each_planted_mistake_is_named(new: LabCluster) -> None:
     assert missed == {}
 
 
-def test_wrong_addresses_in_the_file_are_named(new: LabCluster) -> None:
+def test_wrong_addresses_in_the_file_are_named(new: LabCluster, tmp_path: Path) -> None:
+    """From a folder that is no lab's: that of a lab ignores `ssh` and `public`, which may be production's."""
+    folder = shutil.copytree(new.folder, tmp_path / "laptop")
+    (folder / FOLDER / LAB_KEY_FILE).rename(folder / "key")
     for wrong, words in MISWRITTEN.items():
-        new.edit(f"address: {NETWORK}.12", wrong)
-        try:
-            found = new.data("preflight", expect=None)
-        finally:
-            new.file.write_text(new.spec)
+        laptop = LabCluster(folder, new.spec.replace(f"address: {NETWORK}.12", wrong) + "ssh: {key: key}\n")
+        found = laptop.data("preflight", expect=None)
         assert any(words in each["what"] for each in found["obstacles"]), found
 
 
