@@ -136,9 +136,10 @@ def test_each_planted_mistake_is_named(new: LabCluster) -> None:
 
 def test_wrong_addresses_in_the_file_are_named(new: LabCluster, tmp_path: Path) -> None:
     """From a folder that is no lab's: that of a lab ignores `ssh` and `public`, which may be production's."""
-    folder = shutil.copytree(new.folder, tmp_path / "laptop")
-    (folder / FOLDER / LAB_KEY_FILE).rename(folder / "key")
     for wrong, words in MISWRITTEN.items():
+        # One for each mistake: a folder remembers the host keys that it has seen.
+        folder = shutil.copytree(new.folder, tmp_path / words)
+        (folder / FOLDER / LAB_KEY_FILE).rename(folder / "key")
         laptop = LabCluster(folder, new.spec.replace(f"address: {NETWORK}.12", wrong) + "ssh: {key: key}\n")
         found = laptop.data("preflight", expect=None)
         assert any(words in each["what"] for each in found["obstacles"]), found
