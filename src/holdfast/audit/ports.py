@@ -113,7 +113,7 @@ def _origin_towards(address: str) -> str:
 def out_of_reach(design: Design, taken: Iterable[Target], hosts: Iterable[str]) -> dict[str, str]:
     """Return the hosts that took no connection from this computer, and why that is no proof of closed ports."""
     reached = {address for address, _ in taken}
-    tried_at = {host.name: host.public or host.address for host in map(design.spec.host, hosts)}
+    tried_at = {host.name: host.external_address for host in map(design.spec.host, hosts)}
     why = "this computer reaches no port at {}, so it was not scanned from outside; is its public address set?"
     return {host: why.format(address) for host, address in tried_at.items() if address not in reached}
 

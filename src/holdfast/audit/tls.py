@@ -59,7 +59,7 @@ def endpoints(design: Design) -> tuple[Endpoint, ...]:
         # The entry has a second port without TLS, which leads to the first.
         if offer.public and not (isinstance(offer.terms, EntryTerms) and offer.port == offer.terms.live_port)
     }
-    hosts = {host.name: host.public or host.address for host in design.spec.hosts}
+    hosts = {host.name: host.external_address for host in design.spec.hosts}
     return tuple(
         Endpoint(host, hosts[host], port, name) for host, port in sorted(found) for name in names or (hosts[host],)
     )

@@ -183,6 +183,11 @@ class Host:
     ssh: str = ""
     host_key: str = ""
 
+    @property
+    def external_address(self) -> str:
+        """Where visitors reach it: the public address, or its only one."""
+        return self.public or self.address
+
 
 @dataclass(frozen=True, slots=True)
 class Layer:

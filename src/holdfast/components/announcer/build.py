@@ -66,7 +66,7 @@ def settings(context: Context, announce: Announce) -> dict[str, object]:
         "holder": HOLDER_FILE if not announce.dns and len(context.peers) > 1 else "",
         "alone": ALONE_FILE,
         "host": context.host.name,
-        "addresses": [vip] if vip else [host.public or host.address for host in context.peers],
+        "addresses": [vip] if vip else [host.external_address for host in context.peers],
         "provider": announce.provider or "",
         "endpoint": announce.endpoint or "",
         "takes_s": announce.takes_s,

@@ -57,7 +57,7 @@ def _addresses(spec: Spec) -> tuple[str, ...]:
     if spec.entry.vip:
         return (spec.entry.vip,)
     edges = map(spec.host, spec.hosts_of("edge") if spec.sites or spec.wireguard else ())
-    return tuple(host.public or host.address for host in edges)
+    return tuple(host.external_address for host in edges)
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,7 +109,7 @@ def vip_is_free(site: Spec, host: str, identity: Identity, facts: Facts) -> Iter
 
 def domains(spec: Spec, host: str, facts: Facts) -> Iterator[Obstacle]:
     """Judge whether the names that were resolved lead to the cluster."""
-    ours = {*(site.entry.vip for site in spec.by_site), *(each.public or each.address for each in spec.hosts)}
+    ours = {*(site.entry.vip for site in spec.by_site), *(each.external_address for each in spec.hosts)}
     # Behind a router of the user's own, the file does not know the public address.
     knows_them = any(IPv4Address(each).is_global for each in ours if each) and not spec.entry.balanced
     for name, addresses in (facts.resolved or {}).items():

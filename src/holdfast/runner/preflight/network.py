@@ -45,7 +45,7 @@ def public_targets(design: Design, hosts: Collection[str]) -> tuple[Target, ...]
     flows = (flow for flow in design.flows if flow.target in hosts and not flow.source and flow.protocol == "tcp")
     offered = ((spec.host(flow.target), flow.port) for flow in flows if flow.port != spec.ssh.port)
     found = {
-        Target(host.name, host.public or host.address, "tcp", port)
+        Target(host.name, host.external_address, "tcp", port)
         for host, port in offered
         if not spec.entry.balanced and (host.public or not (host.ssh or spec.ssh.jump))
     }
