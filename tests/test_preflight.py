@@ -103,7 +103,7 @@ def test_fit_servers_pass_in_silence() -> None:
     ("facts", "check", "refuses", "words"),
     [
         ({"lacking": ("CAP_NET_ADMIN",), "mapped": True}, Check.CONTAINER, True, "CAP_NET_ADMIN"),
-        (mounted("/tmp", mode=0o755), Check.MOUNT, True, "mode 755"),
+        ({"modes": {"/tmp": 0o755, "/etc/passwd": 0o644}}, Check.MOUNT, True, "mode 755"),
         ({"masked": ("nginx.service",)}, Check.SERVICES, False, "masked nginx"),
         ({"in_use": ("/var/lib/etcd",)}, Check.SERVICES, False, "earlier use"),
         ({"mapped": True}, Check.CONTAINER, False, "unprivileged"),

@@ -101,9 +101,7 @@ MISTAKES = {
     "a data folder of root's": Mistake(
         "chown root /var/lib/postgresql", "chown postgres /var/lib/postgresql", "system", "not own", refuses=False
     ),
-    "/etc/passwd closed": Mistake(
-        "chmod 600 /etc/passwd", "chmod 644 /etc/passwd", "system", "passwd", refuses=False
-    ),
+    "/etc/passwd closed": Mistake("chmod 600 /etc/passwd", "chmod 644 /etc/passwd", "mount", "passwd has mode"),
     "a permanent ARP entry": Mistake(
         f"ip neighbour replace {NETWORK}.100 lladdr 02:00:00:00:00:01 dev host0",
         f"ip neighbour delete {NETWORK}.100 dev host0",

@@ -1,6 +1,6 @@
 """What a preflight asks a server, and what the server answers. Both sides import it: standard library only."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 # The folders for temporary files; the first one is on a disk.
 TEMPORARY = ("/var/tmp", "/tmp")  # noqa: S108
@@ -35,10 +35,7 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A path that Holdfast writes to, and its file system.
-
-    ``free_inodes``: None where they are not counted. ``mode``: its permissions; None if it does not exist yet.
-    """
+    """A path that Holdfast writes to, and its file system. ``free_inodes``: None where they are not counted."""
 
     path: str
     mount: str
@@ -49,7 +46,6 @@ class Place:
     read_only: bool = False
     noexec: bool = False
     immutable: bool = False
-    mode: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +86,8 @@ class Alterations:
 
     ``overrides``: unit files and drop-ins. ``environment`` and ``limits``: what every service or command is given.
     ``damaged``: files of packages. ``shadowing``: what is found in place of Debian's own. ``preloaded``: libraries
-    in every process. ``disowned``: folders for data that do not belong to their engine's user. ``closed``: paths
-    that all users need, and only some may use. ``pinned``: addresses with a permanent ARP entry.
+    in every process. ``disowned``: folders for data that do not belong to their engine's user. ``pinned``:
+    addresses with a permanent ARP entry.
     """
 
     overrides: tuple[str, ...] = ()
@@ -101,7 +97,6 @@ class Alterations:
     shadowing: tuple[str, ...] = ()
     preloaded: tuple[str, ...] = ()
     disowned: tuple[str, ...] = ()
-    closed: tuple[str, ...] = ()
     pinned: tuple[str, ...] = ()
 
 
@@ -111,6 +106,7 @@ class Inspection:
 
     ``time_servers``: those of the cluster file. ``addresses``: whether a neighbour has them. ``names``: to resolve.
     ``units`` and ``ports``: what the engines claim, by member. ``data``: the folders in which they will keep data.
+    ``public``: paths that the users of services need.
     """
 
     packages: tuple[str, ...]
@@ -121,6 +117,7 @@ class Inspection:
     units: dict[str, str]
     ports: dict[str, str]
     data: tuple[str, ...] = ()
+    public: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +129,7 @@ class Facts:
     name server answers. ``claimed``: the hardware addresses of neighbours that answer for an address.
     ``in_the_way``: services that only ``--take-over`` stops, with their ports. ``filters``: others' nftables tables
     that drop packets. ``flush_s``: None if nothing could be written. ``masked``: of the claimed units.
-    ``in_use``: folders for data that hold files already.
+    ``in_use``: folders for data that hold files already. ``modes``: of the public paths that exist.
     """
 
     container: bool
@@ -158,6 +155,7 @@ class Facts:
     accepts_passwords: bool = False
     masked: tuple[str, ...] = ()
     in_use: tuple[str, ...] = ()
+    modes: dict[str, int] = field(default_factory=dict)
     alterations: Alterations = Alterations()
 
 

@@ -5,40 +5,30 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from holdfast.model.preflight import Alterations
+from holdfast.model.preflight import Alterations, Inspection
 from holdfast.runner.onhost.identity import text_of
-from holdfast.runner.onhost.look import installed_packages
 from holdfast.runner.onhost.processes import ask
 
 # Debian's are many times these.
 LEAST_LIMITS = {"DefaultLimitNOFILE": 65536, "DefaultLimitNPROC": 1024, "DefaultTasksMax": 512}
-# What the users of services need besides the folders that Holdfast writes to, with the permissions for others.
-PUBLIC = {
-    **dict.fromkeys(("/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1),
-    **dict.fromkeys(("/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/resolv.conf", "/dev/urandom"), 0o4),
-    "/dev/null": 0o6,
-}
 # Small images leave out manuals and translations on purpose.
 _OPTIONAL = re.compile(r"/usr/share/(doc|info|lintian|locale|man)\b")
 
 
-def find(units: Collection[str], packages: Collection[str], data: Collection[str]) -> Alterations:
-    """Return the alterations that concern some units, packages and folders for data. Raises Unanswered."""
+def find(asked: Inspection, installed: set[str]) -> Alterations:
+    """Return the alterations that concern the units, packages and data of a cluster. Raises Unanswered."""
     # Debian keeps an engine's folders and settings in a package of their own.
-    common = {f"{name.partition('-')[0]}-common" for name in packages}
-    installed = sorted({*packages, *common} & installed_packages())
+    common = {f"{name.partition('-')[0]}-common" for name in asked.packages}
+    packages = sorted({*asked.packages, *common} & installed)
     manager = ask(["systemctl", "show-environment"]).stdout + text_of("/etc/environment")
     return Alterations(
-        overrides=tuple(overrides(units, Path("/etc/systemd"))),
+        overrides=tuple(overrides(asked.units, Path("/etc/systemd"))),
         environment=environment(manager),
         limits=tuple(limits(ask(["systemctl", "show"]).stdout)),
-        damaged=damaged(ask(["dpkg", "--verify", *installed]).stdout) if installed else (),
+        damaged=damaged(ask(["dpkg", "--verify", *packages]).stdout) if packages else (),
         shadowing=tuple(shadowing(Path("/usr"))),
         preloaded=tuple(re.findall(r"^/\S+", text_of("/etc/ld.so.preload"), re.MULTILINE)),
-        disowned=tuple(filter(disowned, data)),
-        closed=tuple(
-            path for path, mode in PUBLIC.items() if Path(path).exists() and ~Path(path).stat().st_mode & mode
-        ),
+        disowned=tuple(filter(disowned, asked.data)),
         pinned=tuple(re.findall(r"^\S+", ask(["ip", "-4", "neighbour", "show", "nud", "permanent"]).stdout, re.M)),
     )
 

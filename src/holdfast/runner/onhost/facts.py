@@ -21,6 +21,7 @@ from holdfast.host.mounts import DISKS, mount_points
 from holdfast.model.preflight import TEMPORARY, Facts, Inspection, Listener, Place
 from holdfast.runner.onhost import alterations, sources
 from holdfast.runner.onhost.identity import text_of
+from holdfast.runner.onhost.look import installed_packages
 from holdfast.runner.onhost.neighbours import Neighbours
 from holdfast.runner.onhost.processes import ask
 from holdfast.runner.onhost.protocol import Data
@@ -50,9 +51,10 @@ def answer(request: Data) -> Data:
     found = places((*asked.paths, *asked.data))
     # Before apt and the others have work for disk and memory.
     flush_s, (memory_bytes, available_bytes) = flush_time_s("/var/lib"), memory()
+    installed = installed_packages()
     with ThreadPoolExecutor(max_workers=16) as pool:
-        packages = pool.submit(sources.examine, asked.packages, scratch(found))
-        altered = pool.submit(alterations.find, asked.units, asked.packages, asked.data)
+        packages = pool.submit(sources.examine, tuple(sorted(set(asked.packages) - installed)), scratch(found))
+        altered = pool.submit(alterations.find, asked, installed)
         resolved = pool.submit(resolve, asked.names)
         told = pool.submit(time_sources, asked.time_servers, container)
         claimed = pool.map(claimants, asked.addresses)
@@ -77,6 +79,7 @@ def answer(request: Data) -> Data:
             accepts_passwords="passwordauthentication yes" in sshd,
             masked=tuple(each for each in asked.units if Path(UNITS, each).resolve() == Path(os.devnull)),
             in_use=tuple(filter(has_data, asked.data)),
+            modes={path: stat.S_IMODE(Path(path).stat().st_mode) for path in asked.public if Path(path).exists()},
             alterations=altered.result(),
             time_servers=told.result(),
             claimed=dict(zip(asked.addresses, claimed, strict=True)),
@@ -124,7 +127,6 @@ def _place(path: str, kinds: dict[Path, str]) -> Place:
         read_only=read_only,
         noexec=bool(disk.f_flag & os.ST_NOEXEC),
         immutable=not read_only and not os.access(there, os.W_OK),
-        mode=stat.S_IMODE(real.stat().st_mode) if real == there else None,
     )
 
 

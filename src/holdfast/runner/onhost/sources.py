@@ -8,7 +8,6 @@ from pathlib import Path
 
 from holdfast.host.commands import Result
 from holdfast.model.preflight import Packages
-from holdfast.runner.onhost.look import installed_packages
 from holdfast.runner.onhost.packages import LOCKS, held_by
 from holdfast.runner.onhost.processes import run
 
@@ -31,9 +30,8 @@ Acquire::http::Timeout "{timeout_s}";
 """
 
 
-def examine(wanted: Iterable[str], folder: str) -> Packages:
+def examine(missing: tuple[str, ...], folder: str) -> Packages:
     """Return what apt and dpkg say; ``folder``: one with room for package lists, "" if there is none."""
-    missing = tuple(sorted(set(wanted) - installed_packages()))
     found = Packages(missing, unfinished=unfinished(), locked_by=next(filter(None, map(held_by, LOCKS)), ""))
     if not folder:
         return found

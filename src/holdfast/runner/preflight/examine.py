@@ -47,6 +47,7 @@ def inspection(design: Design, host: str) -> Inspection:
     return Inspection(
         packages=tuple(sorted({part.name for part in parts if not part.physical_only})),
         paths=tuple(machine.ROOM),
+        public=tuple(machine.PUBLIC),
         time_servers=spec.time_servers,
         addresses=tuple(filter(None, (own.address, spec.at(own.site).entry.vip))),
         names=tuple(name for name in spec.domains if spec.entry.acme and not is_wildcard(name)),

@@ -1,6 +1,6 @@
 """Judging one server by itself. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
 from holdfast.model.preflight import TEMPORARY, Alterations, Facts, Packages, Place
@@ -29,6 +29,14 @@ ROOM = {
     SHARED_MEMORY: _LITTLE,
     "/run": (5 * MB, 200),
     "/etc/hosts": (0, 0),
+}
+# The permissions that apt and the users of services need.
+PUBLIC = {
+    **dict.fromkeys((*ROOM, "/", "/var", "/usr/bin", "/usr/sbin", "/usr/lib", "/etc/ssl", "/etc/ssl/certs"), 0o1),
+    **dict.fromkeys(("/etc/hosts", "/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/resolv.conf"), 0o4),
+    **dict.fromkeys((*TEMPORARY, SHARED_MEMORY), 0o1777),
+    "/dev/urandom": 0o4,
+    "/dev/null": 0o6,
 }
 DATA_ADVISED_BYTES = 5 * GB
 # Programs, releases, and the scripts of packages.
@@ -60,7 +68,7 @@ def judge(design: Design, host: str, facts: Facts) -> Iterator[Obstacle]:
     yield from memory(design.spec, host, facts)
     for place in facts.places:
         yield from mount(host, place)
-        yield from permissions(host, place)
+    yield from permissions(host, facts.modes)
     yield from room(host, facts.places)
     yield from flush(host, facts.flush_s)
     yield from time_sources(host, facts)
@@ -128,12 +136,12 @@ def mount(host: str, place: Place) -> Iterator[Obstacle]:
         yield warning(Check.MOUNT, host, what, "put it on a disk")
 
 
-def permissions(host: str, place: Place) -> Iterator[Obstacle]:
-    """Judge whether the users of services may use a folder of the system."""
-    needed = 0o1777 if place.path in (*TEMPORARY, SHARED_MEMORY) else 0o004 if place.path == "/etc/hosts" else 0o001
-    if place.path in ROOM and place.mode is not None and place.mode & needed != needed:
-        what = f"{place.path} has mode {place.mode:o}, which keeps out apt and the users of services"
-        yield refusal(Check.MOUNT, host, what, f"chmod {place.mode | needed:o} {place.path}")
+def permissions(host: str, modes: Mapping[str, int]) -> Iterator[Obstacle]:
+    """Judge whether the users of services may use the system's files and folders."""
+    for path, needed in PUBLIC.items():
+        if (mode := modes.get(path, needed)) & needed != needed:
+            what = f"{path} has mode {mode:o}, which keeps out apt and the users of services"
+            yield refusal(Check.MOUNT, host, what, f"chmod {mode | needed:o} {path}")
 
 
 def room(host: str, places: tuple[Place, ...]) -> Iterator[Obstacle]:
@@ -259,7 +267,6 @@ def alterations(host: str, found: Alterations) -> Iterator[Obstacle]:
         (found.shadowing, "Debian's programs or Python modules are shadowed by", "remove that from /usr/local"),
         (found.preloaded, "every program loads", "remove that from /etc/ld.so.preload"),
         (found.disowned, "an engine's user does not own its folder", "give it back with chown"),
-        (found.closed, "permissions keep the users of services out of", "restore Debian's with chmod"),
         (found.pinned, "a permanent ARP entry would not follow a failover", "ip neighbour delete ADDRESS dev NAME"),
     ):
         if named:
