@@ -14,7 +14,7 @@ from holdfast.lab.plan import gateway
 from holdfast.lab.processes import directory
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster, spec_of
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
+from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from lab.measurements import Measured
 from lab.storage import s3_storage, sftp_storage
 from lab.workloads import Workload, album, orders
@@ -174,6 +174,31 @@ def assert_a_fire_is_survived(database: Database, measured: Measured, silent: Ev
     cluster.healthy()
     assert database.marks() == {newest}
     assert cluster.data("plan")["changes"] == []
+
+
+@only("postgres", reason="only WAL is kept as a file for every half minute")
+def test_a_storage_with_two_weeks_of_wal_gets_more_after_a_switchover(database: Database) -> None:
+    cluster = database.cluster
+    cluster.holdfast("backup", "run", "-y")
+    (archive,) = cluster.folder.glob("storage/backups/*/archive/postgres/*-1")
+    # Of timeline 0, so they come before every backup.
+    folders = [archive / f"{each:016X}" for each in range(20)]
+    try:
+        for folder in folders:
+            folder.mkdir()
+            for each in range(2048):
+                (folder / f"{folder.name}{each:08X}-{'a' * 40}.zst").touch()
+        cluster.holdfast("switchover", "-y")
+        begun_s, now = time.monotonic(), time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
+        while True:
+            database.sql("CHECKPOINT; SELECT pg_switch_wal()")
+            found = cluster.data("backup", "list")["backups"]
+            if [(each["restorable_to"] or "") > now and not each["gaps"] for each in found] == [True, True]:
+                break
+            assert time.monotonic() - begun_s < 180, found
+    finally:
+        for folder in folders:
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 def test_the_file_the_recovery_key_and_the_storage_bring_everything_back(

@@ -14,7 +14,7 @@ from holdfast.model.retention import retention_days
 from holdfast.model.site_state import IN_CHARGE, KEPT
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.sql import WalTerms
-from holdfast.model.storage import BackupOptions, Repository, repositories
+from holdfast.model.storage import BackupOptions, Repository, Sftp, repositories
 from holdfast.model.templates import render
 from holdfast.model.terms import ArchiveTerms
 
@@ -129,6 +129,8 @@ def _configuration(context: Context, databases: tuple[Binding[WalTerms], ...], u
     for each in repositories(context.spec, context.layer):
         for option, path in each.elsewhere.files.items() if each.elsewhere else ():
             yield Secret(f"{each.secrets}/{option}", file=path)
+        if isinstance(each.elsewhere, Sftp):
+            yield Package("openssh-client")
         for option in each.elsewhere.copied if each.elsewhere else ():
             content = value(f"{each.secrets}/{option}")
             yield File.private(f"{_copied(each)}{option}", content, user)

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
 from holdfast.components.pgbackrest.build import PROGRAM
@@ -12,15 +11,15 @@ from holdfast.model.probes import Output
 from holdfast.model.storage import repositories
 
 KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
+# For the full archive of a distant repository. The program itself gives up on a dead one much sooner.
+LIST_TIMEOUT_S = 600.0
 
 
 def inventory(context: Context, thorough: bool) -> Inventory:
     """Ask a member for all repositories that it reaches."""
     places = {each.number: each.place for each in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *(("--try",) if thorough else ()))
-    asked = Inventory(argv, lambda output: read_inventory(output, places))
-    # The repositories are checked one after the other.
-    return replace(asked, timeout_s=asked.timeout_s * len(places)) if thorough else asked
+    return Inventory(argv, lambda output: read_inventory(output, places), LIST_TIMEOUT_S)
 
 
 def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:

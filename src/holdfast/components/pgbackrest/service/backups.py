@@ -150,7 +150,7 @@ def due_kind(made: list[Info], now: float, schedule: str) -> str:
 
 def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
     """Tell whether WAL after a segment has been missing for so long that it will not arrive any more."""
-    there = {name: at for name, at in segments(OWN, stanza, number).items() if name >= since}
+    there = segments(OWN, stanza, number, since)
     return any(now - there[after] > WAL_LOST_AFTER_S for _, after in gaps(there))
 
 

@@ -3,8 +3,10 @@
 import json
 import re
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -12,9 +14,15 @@ from holdfast.host import files
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
-from .engine import DATABASES, FOLDER, SPOOL, leads, pgbackrest, settings
+from . import sftp
+from .engine import DATABASES, FOLDER, QUERY_TIMEOUT_S, SPOOL, leads, pgbackrest, settings
 
-SEGMENT = re.compile("[0-9A-F]{24}")
+SEGMENT, LAST_SEGMENT = re.compile("[0-9A-F]{24}"), "F" * 24
+# An archive is laid out as ARCHIVE_ID/WAL_FOLDER/STORED. Beside the segments lie labels of backups, partial segments,
+# and files that are still being written.
+ARCHIVE_ID, WAL_FOLDER = re.compile(r"[\d.]+-\d+"), re.compile("[0-9A-F]{16}")
+STORED = re.compile(r"([0-9A-F]{24})-[0-9a-f]{40}(\.\w+)?")
+PARALLEL_LISTINGS = 4
 # `pgbackrest-push` leaves a file STANZA.NUMBER here for each repository that has missed WAL.
 MISSED = SPOOL / "missed"
 REFILL_INTERVAL_S = 10
@@ -65,20 +73,44 @@ def archive_again(mark: Path, stanza: str, number: int) -> None:
 
 def missing(wal: Path, stanza: str, number: int) -> list[Path]:
     """Return the status files of segments that count as archived, but are not in a repository."""
-    there = segments(DATABASES, stanza, number)
-    every = sorted(wal.glob("archive_status/*.done"))
-    return [each for each in every if SEGMENT.fullmatch(each.stem) and each.stem not in there]
+    done = sorted(each for each in wal.glob("archive_status/*.done") if SEGMENT.fullmatch(each.stem))
+    # Also when there are none: the repository must answer.
+    there = segments(DATABASES, stanza, number, since=done[0].stem if done else LAST_SEGMENT)
+    return [each for each in done if each.stem not in there]
 
 
-def segments(path: Path, stanza: str, number: int) -> dict[str, float]:
-    """Return all segments of a database in a repository, in their order, with the time when each arrived."""
-    words = (f"--repo={number}", "--recurse", "--output=json", "repo-ls", f"archive/{stanza}")
-    answer = json.loads(pgbackrest(path, stanza, *words))
-    stored = [(name.split("/"), each["time"]) for name, each in answer.items() if each["type"] == "file"]
+def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
+    """Return the segments of a database in a repository, in their order, with the time when each arrived.
+
+    ``since``: the first one of interest; folders of older ones are not read. Raises Failed.
+    """
+    read = partial(list_folders, path, stanza, number)
     # A database that was recreated begins a folder of its own: 17-2 after 17-1.
-    last = max((folder for (folder, *_), _ in stored if "-" in folder), key=age_of, default="")
-    found = {names[-1].partition("-")[0]: float(at) for names, at in stored if names[0] == last}
-    return {name: found[name] for name in sorted(found) if SEGMENT.fullmatch(name)}
+    last = max(filter(ARCHIVE_ID.fullmatch, read([f"archive/{stanza}"])), key=age_of, default="")
+    if not last:
+        return {}
+    archive = f"archive/{stanza}/{last}"
+    folders = [f"{archive}/{name}" for name in read([archive]) if WAL_FOLDER.fullmatch(name) and name >= since[:16]]
+    found = {stored[1]: at for name, at in read(folders).items() if (stored := STORED.fullmatch(name))}
+    return {name: found[name] for name in sorted(found) if name >= since}
+
+
+def list_folders(path: Path, stanza: str, number: int, folders: Sequence[str]) -> dict[str, float]:
+    """Return the names in folders of a repository, each with when it was written. Raises Failed.
+
+    Each folder has a timeout of its own: an archive grows with the retention, a folder to 4 GB of WAL only.
+    """
+
+    def read(folder: str) -> dict[str, float]:
+        answer = json.loads(pgbackrest(path, stanza, f"--repo={number}", "--output=json", "repo-ls", folder))
+        return {name: float(each.get("time", 0)) for name, each in answer.items()}
+
+    options, prefix = settings(path)["global"], f"repo{number}-"
+    if folders and options.get(f"{prefix}type") == "sftp":
+        own = {name.removeprefix(prefix): each for name, each in options.items() if name.startswith(prefix)}
+        return sftp.list_folders(own, folders, QUERY_TIMEOUT_S * len(folders))
+    with ThreadPoolExecutor(PARALLEL_LISTINGS) as pool:
+        return {name: at for found in pool.map(read, folders) for name, at in found.items()}
 
 
 def age_of(folder: str) -> tuple[int, ...]:

@@ -1,0 +1,104 @@
+"""Directory listings of an SFTP repository, through ssh.
+
+pgBackRest's `repo-ls` asks the server about each file, with any options: a round trip for every WAL segment. The
+`sftp` command does not, but rounds times to minutes. So this speaks the four requests of SFTP version 3 that it takes.
+"""
+
+import struct
+from collections.abc import Iterator, Mapping, Sequence
+from io import BytesIO
+from typing import IO
+
+from holdfast.host import commands
+from holdfast.host.errors import Failed
+
+# Types of packets, and status codes (draft-ietf-secsh-filexfer-02).
+INIT, CLOSE, OPENDIR, READDIR, STATUS = 1, 4, 11, 12, 101
+OK, END_OF_FILE, NO_SUCH_FILE = 0, 1, 2
+VERSION = 3
+# The flags of a file's attributes: those before its times, each with its size in bytes; the times; the extensions.
+SKIPPED, TIMES, EXTENDED = {0x1: 8, 0x2: 8, 0x4: 4}, 0x8, 0x80000000
+# What a shell prints at the login would be taken for the length of a huge packet.
+MAX_PACKET_BYTES = 1 << 24
+SSH_OPTIONS = (
+    "BatchMode=yes",
+    "IdentitiesOnly=yes",
+    "StrictHostKeyChecking=yes",
+    "UpdateHostKeys=no",
+    # A dead server is given up long before the timeout of a large listing.
+    "ConnectTimeout=10",
+    "ServerAliveInterval=5",
+)
+
+
+def list_folders(options: Mapping[str, str], folders: Sequence[str], timeout_s: float) -> dict[str, float]:
+    """Return the names in folders of a repository, each with when it was written. Raises Failed.
+
+    ``options``: the repository's settings, without "repoN-". A folder that is not there is empty.
+    """
+    known_hosts = f"UserKnownHostsFile={options['sftp-known-host']}"
+    login = ("-p", options["sftp-host-port"], "-l", options["sftp-host-user"], "-i", options["sftp-private-key-file"])
+    argv = ("ssh", "-F/dev/null", *(f"-o{each}" for each in (*SSH_OPTIONS, known_hosts)), *login)
+    with commands.started((*argv, "-s", "--", options["sftp-host"], "sftp"), timeout_s, stdin=commands.PIPE) as ssh:
+        assert ssh.stdin
+        assert ssh.stdout
+        assert ssh.stderr
+        session = Session(ssh.stdin, ssh.stdout)
+        try:
+            session.ask(INIT, number=VERSION)
+            return dict(each for folder in folders for each in session.entries(f"{options['path']}/{folder}"))
+        except (OSError, struct.error) as error:
+            ssh.terminate()
+            said = ssh.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
+            raise Failed(said or f"{options['sftp-host']} gives no answer in SFTP") from error
+
+
+class Session:
+    """One request after the other. Raises OSError or struct.error when the connection is lost."""
+
+    def __init__(self, requests: IO[bytes], answers: IO[bytes]) -> None:
+        self._requests, self._answers = requests, answers
+
+    def ask(self, kind: int, argument: bytes | None = None, number: int = 0) -> BytesIO | None:
+        """Return the body of the answer; None if it says that there is nothing. Raises Failed for a refusal."""
+        packet = struct.pack(">BI", kind, number) + (b"" if argument is None else _framed(argument))
+        self._requests.write(_framed(packet))
+        self._requests.flush()
+        answer = BytesIO(_string(self._answers))
+        if struct.unpack(">BI", answer.read(5))[0] != STATUS:
+            return answer
+        if _number(answer) not in (OK, END_OF_FILE, NO_SUCH_FILE):
+            raise Failed(f"the SFTP server refuses to list the archive: {_string(answer).decode(errors='replace')}")
+        return None
+
+    def entries(self, folder: str) -> Iterator[tuple[str, float]]:
+        """Yield the names in a folder, each with when it was written."""
+        if opened := self.ask(OPENDIR, folder.encode()):
+            handle = _string(opened)
+            while answer := self.ask(READDIR, handle):
+                yield from (_entry(answer) for _ in range(_number(answer)))
+            self.ask(CLOSE, handle)
+
+
+def _entry(answer: IO[bytes]) -> tuple[str, float]:
+    name, _long_name, flags = _string(answer), _string(answer), _number(answer)
+    answer.read(sum(size_bytes for flag, size_bytes in SKIPPED.items() if flags & flag))
+    _accessed, written = (_number(answer), _number(answer)) if flags & TIMES else (0, 0)
+    for _ in range(2 * _number(answer) if flags & EXTENDED else 0):
+        _string(answer)
+    return name.decode(errors="replace"), float(written)
+
+
+def _framed(data: bytes) -> bytes:
+    return struct.pack(">I", len(data)) + data
+
+
+def _number(source: IO[bytes]) -> int:
+    return int(struct.unpack(">I", source.read(4))[0])
+
+
+def _string(source: IO[bytes]) -> bytes:
+    size_bytes = _number(source)
+    if size_bytes > MAX_PACKET_BYTES or len(data := source.read(size_bytes)) < size_bytes:
+        raise ConnectionError
+    return data

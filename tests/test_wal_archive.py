@@ -1,0 +1,63 @@
+"""Listing the WAL in a repository of pgBackRest, with the real ssh and an SFTP server."""
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from threading import Event
+
+import pytest
+
+from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, segments
+from holdfast.components.pgbackrest.storage import settings
+from holdfast.host.errors import Failed
+from holdfast.model.storage import Sftp
+from lab.storage import USER, sftp_storage
+
+CHECKSUM = "a" * 40
+
+
+@pytest.fixture
+def silent() -> Event:
+    return Event()
+
+
+@pytest.fixture
+def config(tmp_path: Path, silent: Event) -> Iterator[Path]:
+    with sftp_storage("127.0.0.1", tmp_path / "storage", tmp_path, silent) as text:
+        server = re.findall('"(.*)"', text)[0]
+        place = Sftp(server=server, user=USER, path="/backups", key="key", known_hosts="hosts")
+        (tmp_path / "storage.key").chmod(0o600)
+        (tmp_path / "storage.hosts").rename(tmp_path / "storage.known_hosts")
+        options = settings(place, "shop", "", f"{tmp_path}/storage.")
+        path = tmp_path / "pgbackrest.conf"
+        path.write_text("[global]\n" + "".join(f"repo2-{name}={each}\n" for name, each in options.items()))
+        yield path
+
+
+def store(config: Path, archive_id: str, name: str, at: int = 1) -> None:
+    path = config.parent / "storage/backups/shop/archive/postgres" / archive_id / name[:16] / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.touch()
+    os.utime(path, (0, at))
+
+
+def test_whole_segments_of_the_newest_database_are_listed_with_their_times(config: Path) -> None:
+    assert segments(config, "postgres", 2) == {}
+    # More than a server sends in one answer, in three folders.
+    stored = {f"00000001{each // 2048:08X}{each % 2048:08X}": each for each in range(1900, 2200)}
+    stored["000000020000000100000098"] = 2200
+    for name, at in stored.items():
+        store(config, "17-10", f"{name}-{CHECKSUM}.zst", at)
+    other = "000000020000000100000099"
+    store(config, "17-9", f"{other}-{CHECKSUM}.zst")
+    for end in (f".partial-{CHECKSUM}.zst", ".00000028.backup", f"-{CHECKSUM}.zst.pgbackrest.tmp"):
+        store(config, "17-10", other + end)
+    assert list(segments(config, "postgres", 2).items()) == list(stored.items())
+    assert list(segments(config, "postgres", 2, since=list(stored)[-3])) == list(stored)[-3:]
+
+
+def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:
+    silent.set()
+    with pytest.raises(Failed, match="Connection"):
+        segments(config, "postgres", 2, since=LAST_SEGMENT)
