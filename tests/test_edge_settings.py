@@ -73,6 +73,32 @@ def test_one_client_may_leave_four_gigabytes_here(size: str, count: int) -> None
     assert uploads(NginxOptions(max_body_size=size)) == count
 
 
+@pytest.mark.parametrize(
+    ("request_", "size"),
+    [
+        *(
+            (f"::{protocol}:{method}", "$http_content_length")
+            for protocol in ("", "h2")
+            for method in ("GET", "DELETE")
+        ),
+        *((each, "unknown") for each in (":chunked::GET", ":chunked::FOO", "::h2:POST")),
+        ("260000000:::GET", "$http_content_length"),
+    ],
+)
+def test_a_body_counts_whatever_the_method(request_: str, size: str) -> None:
+    rules = conf().partition(" $body_size {")[2].partition("}")[0]
+    found = (word for pattern, word in re.findall(r'"~(.*)" (\w+);', rules) if re.search(pattern, request_))
+    assert next(found, "$http_content_length") == size
+
+
+def test_all_clients_together_may_leave_four_gigabytes_on_the_disk() -> None:
+    assert "client_body_temp_path" not in conf()
+    made = design("max_body_size: 256m")
+    assert "TemporaryFileSystem=" in file(made, "/etc/systemd/system/nginx.service.d/holdfast.conf")
+    spooling = [each for each in file(made, "/etc/nginx/nginx.conf").split("location ") if "body_temp_path" in each]
+    assert {"limit_conn on_disk 16;" in each for each in spooling} == {True}
+
+
 def test_a_path_is_limited_with_all_below_it() -> None:
     text = conf("requests_per_minute: {/wp-login.php: 30, /api/: 600}")
     patterns = [re.compile(each, re.IGNORECASE) for each in re.findall(r'"~\*(\^\S+)" \$client;', text)]

@@ -97,6 +97,10 @@ def test_the_edge_refuses_uploads_to_folders_that_are_not_shared(site: LabCluste
 
     with disks_filled(site, UPLOADS_REFUSED_PERCENT + 1):
         seconds_until(lambda: status() == 507)
+        with connection(site) as link:
+            link.request("GET", "/", LARGE[:200_000], {"Host": SHOP})
+            assert link.getresponse().status == 507
+        assert ask(site, "/").body == b"home"
         assert order(site)
         assert "it takes no uploads" in site.holdfast("status", expect=None).stdout
     seconds_until(lambda: status() == 200)
@@ -172,10 +176,10 @@ def unshared_uploads(site: LabCluster) -> None:
 
 def unfinished_uploads(site: LabCluster) -> None:
     with ExitStack() as links:
-        for _ in range(50):
+        for method in ("POST", "GET") * 25:
             link = links.enter_context(connection(site))
             with suppress(OSError):
-                link.request("POST", "/", LARGE, {"Host": SHOP, "Content-Length": "60000000"})
+                link.request(method, "/", LARGE, {"Host": SHOP, "Content-Length": "60000000"})
         time.sleep(20)
 
 

@@ -86,8 +86,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
     reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
-    in_memory = largest_body_bytes(options) <= IN_MEMORY_BYTES
-    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, bodies_in_memory=in_memory)
+    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS)
     return (
         Package("nginx"),
         # So that no client takes all connections.
@@ -158,6 +157,7 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "sites": listeners.of_sites(options),
         "unknown_names": listeners.of_unknown_names(options),
         "uploads": uploads(options),
+        "on_disk": largest_body_bytes(options) > IN_MEMORY_BYTES,
         "below": below,
         "edges": [each.address for each in context.peers if each != context.host],
         "relay": relay_of(context),
@@ -211,7 +211,7 @@ def below(path: str) -> str:
 
 
 def uploads(options: NginxOptions) -> int:
-    """Return how many large uploads one client may have under way: 4 GB of them, but some at least."""
+    """Return how many large uploads one client may have under way, and all together on the disk: 4 GB, or some."""
     return max(UPLOADS_MIN, min(UPLOADS_BYTES // largest_body_bytes(options), options.connections_per_client))
 
 
