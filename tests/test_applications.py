@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -286,6 +287,23 @@ def test_a_php_site_finds_its_uploads_in_its_release_and_runs_none_of_them() -> 
     assert "-strcmatch '$folder/*.php*'" in server
 
 
+@pytest.mark.parametrize(("link", "passes"), [("var", False), ("var/logs", False), ("var/logs/a", True), ("a", True)])
+def test_no_folder_is_mounted_by_way_of_a_link_in_the_release(tmp_path: Path, link: str, passes: bool) -> None:
+    parts = design(PHP.replace("php: public", "php: ., files: [., var/logs, var/logs2]")).parts[Member("app", "a")]
+    release = next(each.path for each in parts if isinstance(each, Archive))
+    verify = next(each.verify for each in parts if isinstance(each, Unit))
+    (tmp_path / link).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / link).symlink_to("/usr/local/lib/holdfast")
+    done = subprocess.run([each.replace(release, str(tmp_path)) for each in verify], capture_output=True, check=False)
+    assert (done.returncode == 0) == passes
+
+
+def test_no_socket_of_a_php_site_is_where_idle_files_are_removed() -> None:
+    files = php_files()
+    assert "/tmp" not in files["/etc/app/apache.conf"].content + files["/etc/app/php-fpm.conf"].content
+    assert "TemporaryFileSystem=/run/holdfast-php:" in files["/etc/systemd/system/app.service"].content
+
+
 @pytest.mark.parametrize(
     ("path", "served"),
     [
@@ -328,6 +346,7 @@ def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
         ("php: public", "php: /usr/share/site", "'/usr/share/site' is not where the source has it"),
         ("php: public", "php: ../public", "must be a directory below"),
         ("php: public", "php: public, settings: {/etc/../root/x: a}", "must be a file below /etc/NAME"),
+        ("php: public", "php: public, files: [var/a/logs, var]", "var/a/logs is inside var"),
     ],
 )
 def test_a_php_site_lies_where_it_came(before: str, after: str, said: str) -> None:

@@ -98,8 +98,9 @@ def test_a_refused_configuration_leaves_everything_as_it_was(tmp_path: Path, led
     fresh = a_file(tmp_path / "y.conf", "new")
     unit = {"kind": "unit", "key": "unit:x.service", "name": "x.service", "running": True, "timeout_s": 120}
     unit["verify"] = ["sh", "-c", "echo no such directive >&2; exit 1"]
-    with pytest.raises(Failed, match="no such directive"):
-        acted(bad, fresh, unit)
+    for parts in ((bad, fresh), (fresh | {"kind": "link", "target": "/"},)):
+        with pytest.raises(Failed, match="no such directive"):
+            acted(*parts, unit)
     assert Path(old["path"]).read_text() == "good"
     assert Path(old["path"]).stat().st_mode & 0o777 == 0o640
     assert not Path(fresh["path"]).exists()

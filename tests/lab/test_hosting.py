@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components.app.php import RUN
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
@@ -27,7 +28,7 @@ PASSWORDS = b"ann:{SHA}" + base64.b64encode(hashlib.sha1(b"open").digest())
 ANN = "Basic " + base64.b64encode(b"ann:open").decode()
 LOGIN = f"AuthType Basic\nAuthName Staff\nAuthUserFile {ROOT}/.htpasswd\nRequire valid-user\n"
 PUBLIC = b'Header set Cache-Control "public, max-age=600"\n'
-PHP = "unix:/tmp/php.sock|fcgi://localhost"
+PHP = f"unix:{RUN}/php.sock|fcgi://localhost"
 PREPEND = f"E=PHP_VALUE:auto_prepend_file={ROOT}/uploads/nothing/s.png"
 TRANSLATED = f"E=PATH_TRANSLATED:{ROOT}/uploads/translated/s.php,E=REDIRECT_URL:/x"
 LEFT_BEHIND = ("error_log", "db.sql.gz", "db.sql.tar.gz", "wp-config.txt", "wp-config.PHP", "wp-config.php.bak")
@@ -38,6 +39,10 @@ SITE: dict[str, bytes | Path] = {
     "staff/.htaccess": f"Satisfy All\n{LOGIN}".encode(),
     "proud/.htaccess": f"Satisfy All\n{LOGIN}".encode() + PUBLIC,
     "members/.htaccess": b"RewriteEngine On\nRewriteCond %{HTTP_COOKIE} !in\nRewriteRule . - [F]\n" + PUBLIC,
+    "office/.htaccess": b"Satisfy All\nRequire ip 10.0.0.0/8\n" + PUBLIC,
+    "old/.htaccess": b"AddHandler application/x-httpd-ea-php74 .php .html\n",
+    **dict.fromkeys(("old/a.php", "old/a.html"), SCRIPT),
+    "office/a.png": SECRET,
     "storage": Path("uploads"),
     "later": Path("uploads/linked"),
     "en": Path(),
@@ -109,6 +114,11 @@ def test_what_was_left_behind_is_not_served(site: LabCluster) -> None:
     assert [name for name in (*LEFT_BEHIND, ".htpasswd") if ask(site, f"/{name}").status == 200] == []
 
 
+def test_a_handler_of_the_old_hoster_shows_no_source(site: LabCluster) -> None:
+    assert ask(site, "/old/a.php").body == b"42"
+    assert ask(site, "/old/a.html").status == 500
+
+
 def test_no_cache_keeps_what_a_password_protects(site: LabCluster) -> None:
     for path, kind in (("/staff/a.png", "image"), ("/staff/a.js", "script"), ("/proud/a.png", "image")):
         assert ask(site, path, Authorization=ANN, Sec_Fetch_Dest=kind).body == SECRET
@@ -116,6 +126,8 @@ def test_no_cache_keeps_what_a_password_protects(site: LabCluster) -> None:
     for kind in ("image", "script"):
         assert ask(site, "/members/a.png", Cookie="logged=in", Sec_Fetch_Dest=kind).body == SECRET
         assert ask(site, "/members/a.png", Sec_Fetch_Dest=kind).status == 403
+    assert ask(site, "/office/a.png", Sec_Fetch_Dest="image").body == SECRET
+    assert site.inside(site.healthy()["vip_holder"], "grep", "-rl", "/office/", "/var/cache/nginx", check=False) == ""
 
 
 def test_requests_of_one_session_take_turns(site: LabCluster) -> None:
@@ -297,6 +309,18 @@ def test_a_link_in_the_place_of_a_folder_mounts_nothing_of_another_site(site: La
         assert "index.php" not in seen
     finally:
         site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
+    site.ready()
+
+
+def test_a_release_with_a_link_in_the_place_of_a_folder_is_refused(site: LabCluster) -> None:
+    (link := site.folder / "hosted/uploads").symlink_to("staff")
+    try:
+        done = site.holdfast("release", "wiki", "-y", expect=None, timeout_s=600)
+    finally:
+        link.unlink()
+    assert done.returncode
+    assert "uploads is a symbolic link in this release" in " ".join((done.stdout + done.stderr).split())
+    assert ask(site, "/", Host=WIKI).body == b"home"
     site.ready()
 
 

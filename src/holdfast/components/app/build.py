@@ -6,7 +6,7 @@ from holdfast.components.app.before_release import before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
 from holdfast.components.app.containers import image_check
 from holdfast.components.app.environment import given_names, secret, variables
-from holdfast.components.app.php import PACKAGES, php_command, php_parts
+from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
 from holdfast.components.app.spec import (
     AppOptions,
@@ -136,7 +136,7 @@ def build(context: Context) -> tuple[Part, ...]:
         systemd_unit(unit(layer), web),
         ports_file(context, unit(layer)),
         File(ended_program(layer), render(__package__, "ended.sh.j2", name=called(layer)), mode=0o755),
-        Unit(unit(layer), timeout_s=restart_s(layer)),
+        Unit(unit(layer), verify=mount_point_check(context.spec, layer), timeout_s=restart_s(layer)),
         *worker_parts(context),
     )
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from itertools import permutations
 
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
 from holdfast.model.fields import shown
@@ -32,7 +33,13 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
 
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield folders that would be one and the same, and those that a second site would lack."""
+    """Yield folders that would be one and the same, those that a second site would lack, and nested mounts."""
+    # The site could put a link in the place of the inner one. systemd would mount where that leads, also for root's
+    # commands. (Of other applications nothing is mounted below what they can write.)
+    for outer, inner in permutations(AppOptions.of(layer).files if AppOptions.of(layer).php else (), 2):
+        if inner.startswith(f"{outer}/"):
+            hint = f"name only {outer}, or only folders inside it"
+            yield _at(layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint)
     found = AppOptions.of(layer).shared_files(spec)
     if spec.sites and set(AppOptions.of(layer).files) - set(found):
         yield _at(layer, "files", "only shared files follow to a second site", "add a layer of kind files")

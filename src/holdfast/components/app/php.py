@@ -12,6 +12,7 @@ from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, hom
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.parts import Effect, File, Package, Part, value
+from holdfast.model.recipe import places
 from holdfast.model.spec import Layer, Spec
 from holdfast.model.templates import render
 
@@ -21,13 +22,18 @@ EXTENSIONS = tuple(
 )
 # Of Apache only the program: its package would bring a service and settings of its own.
 PACKAGES = ("apache2-bin", "media-types", "php-cli", "php-fpm", *EXTENSIONS)
+# Sockets of the web server and of PHP. Each site sees a folder of its own there.
+RUN = "/run/holdfast-php"
 # What `.htaccess` files of common applications use. Compression is left to the edge.
 MODULES = (
     *("mpm_event", "authz_core", "authz_host", "authz_user", "authz_groupfile", "access_compat"),
     *("authn_core", "authn_file", "auth_basic", "auth_digest"),
-    *("alias", "dir", "env", "expires", "headers", "macro", "mime", "negotiation", "rewrite", "setenvif"),
-    *("remoteip", "proxy", "proxy_fcgi"),
+    *("alias", "dir", "env", "expires", "ext_filter", "headers", "macro", "mime", "negotiation", "rewrite"),
+    *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
+_NO_LINKS = """for path; do
+    [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
+done"""
 
 
 def php_command(layer: Layer) -> str:
@@ -43,7 +49,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     release, entry = f"{home(layer)}/current", context.spec.entry
     # The way from a release; a package has a path of its own.
     root = posixpath.normpath(posixpath.join(release, options.php))
-    words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH}
+    words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH, "run": RUN}
     server = render(
         __package__,
         "apache.conf.j2",
@@ -79,6 +85,20 @@ def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...
     everywhere = shared(spec, layer)
     own = (each for each in options.files if each != ".")
     return tuple((everywhere.get(each, f"{state(layer)}/{each}"), f"{whole}/{each}") for each in own)
+
+
+def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return the command that refuses a release with a link on the way to a mounted folder; () without any.
+
+    A build may have made that link. systemd would mount the site's files where it leads, also for root's commands,
+    so a check in the unit would come too late.
+    """
+    source = spec.sources.get(layer.name)
+    ways = [seen.removeprefix("/").split("/") for _, seen in mounts(spec, layer, "")]
+    if source is None or not ways:
+        return ()
+    steps = sorted({"/".join(way[: depth + 1]) for way in ways for depth in range(len(way))})
+    return ("sh", "-c", _NO_LINKS, places(home(layer), source.digest)[0], *steps)
 
 
 def _setting(layer: Layer, name: str, text: str) -> File:

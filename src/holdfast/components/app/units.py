@@ -3,7 +3,7 @@
 import shlex
 
 from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options, linkless
-from holdfast.components.app.php import mounts
+from holdfast.components.app.php import RUN, mounts
 from holdfast.components.app.recipes import INSTALLED
 from holdfast.components.app.spec import (
     PINNED,
@@ -50,6 +50,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         container=container,
         image_check=IMAGE_CHECK,
         mounts=mounts(context.spec, layer, f"{home(layer)}/current"),
+        sockets=RUN if AppOptions.of(layer).php else "",
         pins=_pins(context),
         pin=_pin_program(layer),
         shared=shared_program(context),

@@ -73,7 +73,7 @@ def act_member(ledger: Ledger, member: str, of: dict[str, list[Data]]) -> None:
     saved = {part["path"]: snapshot(Path(part["path"])) for part in later}
     write_files(ledger, member, later)
     try:
-        verify(of["unit"] if later else [])
+        verify(of["unit"] if later or of["link"] else [])
         for part in of["once"]:
             mark_once(part)
     except Failed:
