@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.pgbackrest.inventory import read_inventory
-from holdfast.components.pgbackrest.service import listing, restoring
-from holdfast.components.pgbackrest.service.backups import INVALID, due_kind
+from holdfast.components.pgbackrest.readings import read_backup
+from holdfast.components.pgbackrest.service import listing, restore_test, restoring
+from holdfast.components.pgbackrest.service.backups import INVALID, due_kind, invalid_wal
 from holdfast.components.pgbackrest.service.engine import reason
 from holdfast.components.pgbackrest.service.listing import unrestorable
 from holdfast.components.pgbackrest.service.restore_test import restored_until
@@ -22,8 +23,9 @@ from holdfast.host.restore_tests import RestoreTest, least_recently_tested
 from holdfast.model.backup import Backup, Backups, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import File
-from holdfast.model.probes import Output
+from holdfast.model.probes import Output, State
 from holdfast.model.storage import repositories
+from holdfast.model.warnings import Code
 
 TEXT = """\
 name: shop
@@ -233,6 +235,20 @@ def test_a_damaged_backup_is_named() -> None:
     said = "stanza: x\nstatus: error\n  backup: 20261218-192558F, status: invalid, total files checked: 966\n"
     assert INVALID.findall(said) == ["20261218-192558F"]
     assert INVALID.findall("  backup: 20261218-192615F, status: valid, total files checked: 966") == []
+
+
+def test_damaged_wal_is_a_warning_that_holds_up_no_gate() -> None:
+    said = "status: error\n  archiveId: 17-1, total WAL checked: 8, total valid WAL: 7\n    other: 1\n"
+    assert (invalid_wal(said), invalid_wal("")) == (1, 0)
+    note = json.dumps({"at": 9, "kept": {"postgres 1": {"why": "", "newest": 9, "damaged_wal": 1}}})
+    found = read_backup(Output(0, f"upkeep state=inactive\nupkeep note={note}\nclock now=10\n"), {})
+    assert (found.state, list(found.warnings)) == (State.OK, [Code.RESTORE_TEST_FAILED])
+
+
+def test_a_repository_that_cannot_be_listed_is_not_spared_its_restore_test() -> None:
+    errors = {1: "no valid backups", 2: "timed out after 15 s"}
+    found = [listing.Listing("shop", number, 0, error=error) for number, error in errors.items()]
+    assert restore_test.testable([*found, listing.Listing("shop", 3, 0, backups=[{}])]) == ["2", "3"]
 
 
 @pytest.mark.parametrize(

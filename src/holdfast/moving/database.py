@@ -22,6 +22,8 @@ from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
 LOGIN_TIMEOUT_S = 20.0
+# An estimate: the tables are as large as their dump; so are their indexes, and the log with its archive on that disk.
+ROOM_PER_DUMP_BYTE = 3
 AS_BEFORE = "No data was changed: run the same command again"
 DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
 
@@ -76,15 +78,17 @@ def contents_of(source: InputFile, database: Database) -> Contents:
 
 
 async def require_room(fleet: Fleet, database: Database, dump_bytes: int) -> None:
-    """Raise DumpError if tables as large as their dump would leave a disk nearly full: all would fill together."""
+    """Raise DumpError if the import of a dump would leave a disk nearly full: all would fill together."""
+    needed_bytes = ROOM_PER_DUMP_BYTE * dump_bytes
     for host in sorted(database.folders.keys() & fleet.wires.keys()):
         done = await fleet.wires[host].run(("df", "--block-size=1", "--output=used,avail", database.folders[host]))
         if done.exit_code:
             # A member that is being rebuilt has no such folder.
             continue
         used, available = map(int, done.stdout.split()[-2:])
-        if (room := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < dump_bytes:
-            sizes = f"the dump has {dump_bytes / 1e6:,.0f} MB, and {host} has room for {max(room, 0) / 1e6:,.0f} MB"
+        if (room := (used + available) * DISK_NEARLY_FULL_PERCENT // 100 - used) < needed_bytes:
+            needs = f"with indexes and log the dump takes about {needed_bytes / 1e6:,.0f} MB"
+            sizes = f"{needs}, and {host} has room for {max(room, 0) / 1e6:,.0f} MB"
             raise DumpError(f"{sizes}; nothing was changed. Make room on that disk, or get a larger one")
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from holdfast.model import backup_status as status
 from holdfast.model.backup_schedule import DAY_S
 from holdfast.model.probes import Output, Reading, State
-from holdfast.model.warnings import Code, Warned
+from holdfast.model.warnings import Code, Warned, by_code
 
 
 def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
@@ -37,13 +37,20 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     facts |= {f"{key} of {database}": since for (database, _, key), since in done if key in ("copy", "given")}
     facts |= status.proven(tests)
     first = not wrong and "upkeep state" in found and not (newest and all(newest))
-    return Reading(
-        State.DEGRADED if wrong else State.OK,
-        reason="; ".join(wrong),
-        facts=facts,
-        # Nobody waits for the first one: it may take hours.
-        warnings={Code.NO_BACKUP_YET: "there is no backup yet"} if first else {},
-    )
+    # Nobody waits for the first one: it may take hours.
+    warnings = by_code(((Code.NO_BACKUP_YET, "there is no backup yet" if first else ""), *_damaged_wal(note)))
+    return Reading(State.DEGRADED if wrong else State.OK, reason="; ".join(wrong), facts=facts, warnings=warnings)
+
+
+def _damaged_wal(note: Mapping[str, Any]) -> Iterator[Warned]:
+    # It lasts until that WAL expires, so it must hold up no gate.
+    for name, each in note.get("kept", {}).items():
+        if count := each.get("damaged_wal"):
+            what = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
+            yield (
+                Code.RESTORE_TEST_FAILED,
+                f"{what}, so it cannot restore to every time before its last backup",
+            )
 
 
 def _archiving(found: Mapping[str, str], now: int) -> Iterator[Warned]:

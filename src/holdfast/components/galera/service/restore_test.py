@@ -32,8 +32,8 @@ def results() -> list[tuple[str, RestoreTest]]:
     return [(f"the backup on {repository}", each) for repository, each in progress().proofs.items()]
 
 
-def run_restore_test(facts: Facts) -> bool:
-    """Test the repository whose turn it is; return False if it fails."""
+def run_restore_test(facts: Facts) -> None:
+    """Test the repository whose turn it is, and record the result."""
     begun, state = time.time(), state_of(facts, facts.own)
     if state.read_only:
         print("the site in charge makes the backups, and tests them")
@@ -46,7 +46,7 @@ def run_restore_test(facts: Facts) -> bool:
         filled = sorted({each.repository for each in catalog if each.full})
         test = partial(restore_and_read, facts, state.cluster)
         record(proofs=restore_tests.run_next(filled, not silent, earlier, test))
-    return restore_tests.report(results(), begun)
+    restore_tests.report(results(), begun)
 
 
 def restore_and_read(facts: Facts, history: str, repository: str) -> str:
@@ -86,7 +86,9 @@ def check_tables(socket: Path) -> int:
 
 if __name__ == "__main__":
     try:
-        now = sys.argv[2] == "now"
-        sys.exit(not (restore_tests.run_now(UNIT, results) if now else run_restore_test(facts_for_root(sys.argv[1]))))
+        if sys.argv[2] == "now":
+            sys.exit(not restore_tests.run_now(UNIT, results))
+        # A backup that is no good is told by the probe, with its reason. The unit fails if there is no result at all.
+        run_restore_test(facts_for_root(sys.argv[1]))
     except Failed as error:
         sys.exit(str(error))

@@ -68,7 +68,7 @@ def main() -> None:
         elif given.verb == "has-backup":
             print("yes" if is_backed_up(given.data) else "no")
         elif given.verb == "prove":
-            sys.exit(not run_restore_tests())
+            run_restore_tests()
         elif given.verb == "prove-now":
             sys.exit(not restore_tests.run_now(UNIT, results))
         elif given.verb in ("open", "give"):

@@ -39,6 +39,7 @@ WAL_LOST_AFTER_S = 600.0
 # A backup that has been refused for so long may fill the disk as far as WAL may.
 NEEDED_AFTER_S = 2 * DAY_S
 INVALID = re.compile(r"backup: (\S+), status: invalid")
+WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
 # A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
 # arrives just now locks the repository for a moment. A new leader's control file names the old timeline until its
 # first checkpoint.
@@ -55,7 +56,7 @@ class Progress:
     """One database in one repository: when its ``newest`` backup ended; ``why`` the last one failed.
 
     ``again``: when that may be retried. ``looked``: when the WAL was last searched for gaps. ``verified``: when all
-    files were last read; ``damaged``: the label of a backup that failed then.
+    files were last read; ``damaged``: the label of a backup that failed then; ``damaged_wal``: how many segments did.
     """
 
     why: str = ""
@@ -64,6 +65,7 @@ class Progress:
     looked: float = 0
     verified: float = 0
     damaged: str = ""
+    damaged_wal: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,10 @@ class Upkeep:
 def back_up_now() -> None:
     """Make a full backup of every database in every repository, after one that is under way. Raises Failed."""
     with locks.locked(LOCK, DATA_TIMEOUT_S):
-        found = {name: try_backup(*each, "full", Progress()) for name, each in served().items()}
+        before = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
+        # A new backup repairs no older one.
+        known = {name: Progress(damaged=each.damaged, damaged_wal=each.damaged_wal) for name, each in before.items()}
+        found = {name: try_backup(*each, "full", known.get(name, Progress())) for name, each in served().items()}
         records.write(UPKEEP, Upkeep(time.time(), found))
     if failures := [f"{name}: {each.why}" for name, each in found.items() if each.why]:
         raise Failed("; ".join(failures))
@@ -157,7 +162,9 @@ def has_lost_wal(stanza: str, number: int, since: str, now: float) -> bool:
 def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
     """Once a week, read every file of a repository on this host's own disk. Reading another one may cost money."""
     now = time.time()
-    if number not in local_folders() or not is_due(now, known.verified, WEEK_S):
+    # Only reading tells that damaged WAL has expired: after each backup, then.
+    is_watched = known.damaged_wal and not known.damaged
+    if number not in local_folders() or not (is_watched or is_due(now, known.verified, WEEK_S)):
         return known
     try:
         # It ends with 0 whatever it finds.
@@ -165,9 +172,14 @@ def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
     except Failed as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
         return known
-    known = replace(known, verified=now, damaged=next(iter(INVALID.findall(said)), ""))
+    known = replace(known, verified=now, damaged=next(iter(INVALID.findall(said)), ""), damaged_wal=invalid_wal(said))
     # An incremental backup on top of a damaged one is worth nothing.
     return try_backup(stanza, number, "full", known) if known.damaged else known
+
+
+def invalid_wal(said: str) -> int:
+    """Return how many WAL segments `verify` has found damaged."""
+    return sum(int(total) - int(valid) for total, valid in WAL_CHECKED.findall(said))
 
 
 def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress:

@@ -26,20 +26,25 @@ def results() -> list[tuple[str, RestoreTest]]:
     return [(stanza, each) for stanza, tests in read_restore_tests().items() for each in tests.values()]
 
 
-def run_restore_tests() -> bool:
-    """Test one repository of each database that this host does not lead; return whether all passed."""
+def run_restore_tests() -> None:
+    """Test one repository of each database that this host does not lead, and record the result."""
     begun, tests = time.time(), read_restore_tests()
     for stanza, database in databases().items():
         if database.hosts > 1 and leads(stanza):
             print(f"{stanza}: {restore_tests.ON_LEADER}")
             continue
         found = [each for each in list_repositories() if each.stanza == stanza]
-        numbers = [str(each.repository) for each in found if each.backups]
-        answered = all(each.backups or each.error in EMPTY for each in found)
-        earlier = tests.get(stanza, {})
-        tests[stanza] = restore_tests.run_next(numbers, answered, earlier, partial(restore_and_read, stanza))
+        # The failure of a repository that has left the cluster file would be reported for ever.
+        known = {str(each.repository) for each in found}
+        earlier = {number: each for number, each in tests.get(stanza, {}).items() if number in known}
+        tests[stanza] = restore_tests.run_next(testable(found), True, earlier, partial(restore_and_read, stanza))
         records.write(RESTORE_TESTS, tests)
-    return restore_tests.report(results(), begun)
+    restore_tests.report(results(), begun)
+
+
+def testable(found: list[Listing]) -> list[str]:
+    """Return the repositories that take turns. One that cannot be listed does too, and fails: it may have backups."""
+    return [str(each.repository) for each in found if each.backups or each.error not in EMPTY]
 
 
 def restore_and_read(stanza: str, number: str) -> str:

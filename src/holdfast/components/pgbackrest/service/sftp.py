@@ -1,7 +1,7 @@
 """Directory listings of an SFTP repository, through ssh.
 
 pgBackRest's `repo-ls` asks the server about each file, with any options: a round trip for every WAL segment. The
-`sftp` command does not, but rounds times to minutes. So this speaks the four requests of SFTP version 3 that it takes.
+`sftp` command does not, but rounds times to minutes. So this speaks the little of SFTP version 3 that it takes.
 """
 
 import struct

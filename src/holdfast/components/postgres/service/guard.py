@@ -1,8 +1,8 @@
 """Make a leader step down whose disk is full or stalled: postgres-tool guard FACTS
 
 Patroni renews the leader key as long as the postmaster runs, whether or not anything commits. So this stops Patroni,
-which releases the key; systemd starts it again, and `start.py` waits for room. A replica is left alone: commits do
-not wait for one that is stuck.
+which releases the key; systemd starts it again, and `start.py` waits for room. A replica is left alone: commits
+wait for one that is stuck only if fewer than `sync_replicas` others are well.
 """
 
 import os
