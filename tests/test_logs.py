@@ -18,6 +18,7 @@ from holdfast.model.parts import File, Step
 from holdfast.model.probes import Output
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.logs import search
+from holdfast.views.logs import log_line
 from holdfast.wire.base import Wire
 
 NOW = datetime(2026, 12, 18, 14, 3, tzinfo=UTC)
@@ -140,3 +141,8 @@ def test_what_one_server_cannot_tell_the_other_one_does() -> None:
     nobody = Fleet(cast(dict[str, Wire], {"b": Silent()}), {"c": "c: no answer on port 22"})
     with pytest.raises(KnownError, match="c: no answer on port 22; b: curl"):
         asyncio.run(search(design(), nobody, LogQuery()))
+
+
+def test_no_field_of_a_line_steers_the_terminal() -> None:
+    escape = "\x1b]52;c;aWQ=\x07"
+    assert "x1b" not in repr(log_line(LogLine(NOW, escape, escape, 6, escape)))

@@ -9,6 +9,7 @@ ERROR, WARNING = LEVELS.index("error"), LEVELS.index("warning")
 
 def log_line(line: LogLine) -> Line:
     """Return one line: when, where, who and what; errors are red, warnings yellow."""
-    head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {line.host}  {line.unit.removesuffix('.service')}  "
+    unit = clean(line.unit.removesuffix(".service"))
+    head = f"{line.at.astimezone():%Y-%m-%d %H:%M:%S}  {clean(line.host)}  {unit}  "
     colour = "red" if line.level <= ERROR else "yellow" if line.level == WARNING else ""
     return say((head, "dim"), (clean(line.text), colour), hang=2)
