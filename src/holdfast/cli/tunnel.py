@@ -4,7 +4,7 @@ import asyncio
 import os
 from pathlib import Path
 from typing import Annotated
-from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
+from urllib.parse import parse_qsl, quote, urlencode, urlsplit, urlunsplit
 
 import typer
 
@@ -53,17 +53,22 @@ async def _lead(cluster: Cluster, component: str, variable: str, command: list[s
         answer = await wire.run(argv(("printenv", variable)))
         if answer.exit_code:
             raise RunError(f"the application has no {variable}: {answer.stderr.strip() or 'there is no such layer'}")
-        url = await _here(wire, answer.stdout.strip(), authority_file(cluster.file))
-        return await _use(wire, url, variable, command)
+        there = urlsplit(url := answer.stdout.strip())
+        port = await wire.forward(there.port or 0, there.hostname or "127.0.0.1")
+        return await _use(wire, local_url(url, port, authority_file(cluster.file)), variable, command)
 
 
-async def _here(wire: Wire, url: str, authority: Path) -> str:
-    """Return an address as it is on this computer: another port, and the file of the cluster's own CA."""
+def local_url(url: str, port: int, authority: Path) -> str:
+    """Return a server's URL as it is on this computer: another port, and the file of the cluster's own CA.
+
+    The application may have forged it, so whatever could lead a client elsewhere, or weaken TLS, is left out.
+    """
     parts = urlsplit(url)
-    login, _, _ = parts.netloc.rpartition("@")
-    port = await wire.forward(parts.port or 0, parts.hostname or "127.0.0.1")
-    query = {name: str(authority) if text.endswith("/ca.crt") else text for name, text in parse_qsl(parts.query)}
-    return urlunsplit(parts._replace(netloc=f"{login}@127.0.0.1:{port}", query=urlencode(query, safe="/")))
+    login = quote(parts.netloc.rpartition("@")[0], safe=":%")
+    asked = parse_qsl(parts.query)
+    query = {name: text for name, text in asked if (name, text) == ("sslmode", "verify-full")}
+    query |= {name: str(authority) for name, text in asked if text.endswith("/ca.crt")}
+    return urlunsplit((parts.scheme, f"{login}@127.0.0.1:{port}", quote(parts.path), urlencode(query, safe="/"), ""))
 
 
 async def _use(wire: Wire, url: str, variable: str, command: list[str]) -> int:

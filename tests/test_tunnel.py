@@ -1,0 +1,21 @@
+"""The URL that `holdfast tunnel` gives to programs on the operator's computer."""
+
+from pathlib import Path
+
+import pytest
+
+from holdfast.cli.tunnel import local_url
+
+SECURE = "sslmode=verify-full&sslrootcert="
+
+
+@pytest.mark.parametrize(
+    ("there", "here"),
+    [
+        (f"sql://u:p%21@localhost:1/app?{SECURE}/etc/ca.crt", f"sql://u:p%21@127.0.0.1:9/app?{SECURE}/mine"),
+        ("sql://u@localhost:1/app?host=other.example&sslmode=disable", "sql://u@127.0.0.1:9/app"),
+        ("sql://u@other.example,x@localhost:1/app#?host=x", "sql://u%40other.example%2Cx@127.0.0.1:9/app"),
+    ],
+)
+def test_it_leads_into_the_tunnel_and_nowhere_else(there: str, here: str) -> None:
+    assert local_url(there, 9, Path("/mine")) == here
