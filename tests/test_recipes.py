@@ -175,6 +175,15 @@ def sent(folder: Path, *parts: tuple[str, bytes]) -> Releases:
     return releases
 
 
+def test_what_a_build_prints_shows_no_secret(tmp_path: Path) -> None:
+    events = ({"event": "note", "text": "token s3cret"}, {"event": "answer", "answer": {}})
+    wire = FakeWire("a", lambda *_: Output(0, "".join(json.dumps(each) + "\n" for each in events)))
+    what, told = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": "s3cret"}), list[object]()
+    asyncio.run(build("a", wire, what, Releases(tmp_path), told.append))
+    assert "a: token" in repr(told)
+    assert "s3cret" not in repr(told)
+
+
 def archive(folder: Path, name: str, text: str) -> bytes:
     (folder / "file").write_text(text)
     return packed([(name, folder / "file", 0o644)])

@@ -16,6 +16,7 @@ from holdfast.runner.agent import AskError
 from holdfast.runner.errors import RunError
 from holdfast.runner.onhost.build import FOLDER
 from holdfast.runner.onhost.pieces import PIECE
+from holdfast.runner.plan import redacted
 from holdfast.runner.releases import Releases, Split, Tree, is_piece, pack, packed, pieces_of, split
 from holdfast.runner.send_archive import Tell, send_pieces
 from holdfast.wire.base import Wire, once
@@ -47,6 +48,7 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
     wishes = {"wanted": wanted, "there": sorted(what.shared)}
     folders = dict(zip(("own", "needed"), places(what.recipe.home, what.release), strict=True))
     given = "".join(f"{name}={systemd_value(text)}\n" for name, text in what.given.items())
+    hidden = {text: name for name, text in what.given.items()}
     request = asdict(what.recipe) | folders | wishes | {"given": given}
     with ExitStack() as stack:
         # What comes first is put in place last: a release is there when all that it names is.
@@ -65,9 +67,9 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
-                    tell(Event(f"{host}: {event['text']}", waiting=event["event"] == "progress"))
+                    tell(Event(f"{host}: {redacted(event['text'], hidden)}", waiting=event["event"] == "progress"))
         except AskError as error:
-            raise RunError(f"{host}: {error}\nnothing was changed") from None
+            raise RunError(f"{host}: {redacted(str(error), hidden)}\nnothing was changed") from None
         for part, file in files.items():
             file.flush()
             path = Path(file.name)
