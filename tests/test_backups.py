@@ -63,6 +63,16 @@ def test_hosts_without_a_database_come_first() -> None:
     assert homes(TEXT.replace("database: {}", "database: {hosts: [b, c]}")) == ["a", "c"]
 
 
+@pytest.mark.parametrize(("databases", "kept", "warned"), [("b, c", ["b", "c"], []), ("c", ["a", "c"], ["a"])])
+def test_a_web_server_apart_from_the_database_is_the_last_choice(
+    databases: str, kept: list[str], warned: list[str]
+) -> None:
+    text = TEXT.replace("database: {}", f"database: {{hosts: [{databases}]}}\n  app: {{source: s, command: x}}")
+    assert homes(text) == kept
+    found = (each.what for each in weaknesses(design(text).spec) if "can take over the databases" in each.what)
+    assert [what.split()[2] for what in found] == warned
+
+
 def test_they_are_in_two_zones_where_there_are_some() -> None:
     assert homes(TEXT.replace("rack2", "rack3")) == ["a", "c"]
 

@@ -18,6 +18,6 @@ layers:
   database: {hosts: [db1, db2, db3], early_failover: true}
   # The cache's data is on mem1 and two database hosts, so its sentinels are in three racks too.
   cache: {hosts: [mem1, db1, db2]}
-  # On two hosts without a database, in two racks: app1 and app2.
+  # In two racks, on db2 and db3: root on a host that keeps backups can take over the database.
   backup: {}
 promises: {rto: 30s, durability: availability}

@@ -109,7 +109,7 @@ class BackupOptions(Options):
     to: tuple[Place, ...] = Field(
         default=(),
         description="Repositories, each with a whole set of backups. By default two hosts of the layer, if "
-        "possible without a database.",
+        "possible spare ones, else those with a database.",
     )
     keep: Days = Field(
         default=DEFAULT_RETENTION, description="Retention: how far back point-in-time recovery reaches."
@@ -151,8 +151,24 @@ def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
     if site := spec.by_site[0].site:
         own = {host.name for host in spec.by_site[0].hosts}
         named = [(host, elsewhere) for host, elsewhere in named if host in own or (elsewhere and not site.standby)]
-    found = dict.fromkeys(named or [(host, None) for host in spec.pair(layer.hosts)])
+    found = dict.fromkeys(named or [(host, None) for host in _default_hosts(spec, layer)])
     return tuple(Repository(number, host, elsewhere) for number, (host, elsewhere) in enumerate(found, start=1))
+
+
+def _default_hosts(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    exposed = exposed_hosts(spec)
+    safe = tuple(host for host in layer.hosts if host not in exposed)
+    return spec.pair(safe) if len(safe) > 1 else spec.spread(safe, layer.hosts, 2) if safe else spec.pair(layer.hosts)
+
+
+def exposed_hosts(spec: Spec) -> frozenset[str]:
+    """Return the hosts that visitors or applications reach, and that the file keeps apart from the databases.
+
+    A repository would end that separation: databases trust the host that keeps their backups.
+    """
+    databases = spec.hosts_of("database")
+    reached = (host for kind in ("edge", "app", "cache", "files") for host in spec.hosts_of(kind))
+    return frozenset(reached).difference(databases) if databases else frozenset()
 
 
 def served(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.model import storage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
-from holdfast.model.storage import BackupOptions, Repository, repositories
+from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
 # What the engine can number.
 MOST = 8
@@ -62,8 +62,11 @@ def files(layer: Layer) -> Mapping[str, str]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name copies that one failure takes together, or one thief."""
+    """Name copies that one failure takes together, or one thief; and repositories that lead an attacker to data."""
     every, where = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
+    if exposed := ", ".join(sorted(exposed_hosts(spec).intersection(each.host for each in every))):
+        what = f"root on {exposed} can take over the databases, which trust the hosts that keep their backups"
+        yield Finding(what, where, "name only hosts with a database, hosts for backups alone, or off-site storage")
     if places := " and ".join(each.place for each in every if each.elsewhere):
         what = f"who takes over a server with a database can delete the backups in {places}, too"
         remedy = "have it keep what is deleted: versioning with Object Lock, or snapshots (docs/how-to/backups.md)"
