@@ -3,7 +3,7 @@
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -134,9 +134,11 @@ def import_(
         typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
         return
     cluster = cluster_of(file, design)
-    asyncio.run(_look(cluster, data, found, replace))
+    has_tables = asyncio.run(_look(cluster, data, found, replace))
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
+        if data and has_tables and design.spec.of_kind("backup"):
+            _back_up_data(without_standby(cluster), data.database.layer)
         arrived = asyncio.run(_bring_data(cluster, data, replace)) if data else Arrived()
         if found:
             if replace and design.spec.of_kind("backup"):
@@ -148,8 +150,18 @@ def import_(
         run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timed})
 
 
+def _back_up_data(cluster: Cluster, layer: str) -> None:
+    """Make a backup unless a repository has all of the database's log. Raises RunError."""
+    kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
+    if all(each.problem or each.is_cut for each in kept):
+        steps = back_up(cluster.design, datetime.now(UTC), cluster.without).steps
+        show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
+    moment = datetime.now(UTC).isoformat(timespec="seconds")
+    say(f"the present tables are in the backups: holdfast restore --layer {layer} --to {moment}")
+
+
 def _back_up_files(cluster: Cluster, layer: str) -> None:
-    """The hourly backup lacks the newest files. (A database's log is archived all the time.) Raises RunError."""
+    """The hourly backup lacks the newest files. Raises RunError."""
     spec = cluster.design.spec
     others = cluster.without | {each.name for each in spec.hosts if each.name not in spec.layers[layer].hosts}
     steps = back_up(cluster.design, datetime.now(UTC), others, only_files=True).steps
@@ -203,11 +215,12 @@ async def _session(cluster: Cluster, fleet: Fleet, database: Database) -> AsyncI
         await session.close()
 
 
-async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> None:
-    """Say what will be replaced.
+async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> bool:
+    """Say what will be replaced; return whether tables are among it.
 
     Raises UsageError when something is there and nobody said that it may go, RunError when the files do not fit.
     """
+    tables: Sequence[str] = ()
     there, sizes = [], dict[UploadFolder, Size]()
     async with cluster.undisturbed(COMMAND) as fleet:
         if data:
@@ -229,6 +242,7 @@ async def _look(cluster: Cluster, data: Data | None, files: Files | None, replac
         raise UsageError("\n".join((*there, "nothing was changed; --replace overwrites all of this")))
     for each in there:
         say(f"{each}: they will be deleted")
+    return bool(tables)
 
 
 def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
