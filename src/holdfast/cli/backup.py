@@ -60,7 +60,10 @@ def backup_run(
     """Take a full backup to every repository now. It continues if you disconnect; run it again to follow it."""
     design = open_design(file)
     cluster = without_standby(cluster_of(file, design, timeout_s, without))
-    show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without), yes)
+    makers = tuple(each for each in design.contexts if design.components[each.component].backups.back_up)
+    readings = asyncio.run(cluster.observe(makers)) if makers else {}
+    leaders = frozenset(each for each in makers if gate.leads(design, each, readings))
+    show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without, leaders=leaders), yes)
     say("done. Next: holdfast backup list")
 
 

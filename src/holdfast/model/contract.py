@@ -121,8 +121,8 @@ class BackupTasks:
     - ``inventory(context, thorough)``: what the repositories have that a member reaches; ``thorough``: it also tries
       whether new log arrives there.
     - ``back_up(contexts, asked)``: how the members of a component make backups now, if they make any; hosts that were
-      left out on purpose are not among them. ``prove(context, asked)``: restores one beside a database of this host,
-      and reads it.
+      left out on purpose are not among them, and a known leader is the first. ``prove(context, asked)``: restores one
+      beside a database of this host, and reads it.
     - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
     - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
     - ``restore_files(context, layer, wanted, missing, asked)``: restores an application's files on a host.

@@ -89,14 +89,21 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
     return Operation(" ".join(("switchover", "--layer", context.layer.name, *target)), steps)
 
 
-def back_up(design: Design, asked: datetime, without: frozenset[str], only_files: bool = False) -> Operation:
+def back_up(
+    design: Design,
+    asked: datetime,
+    without: frozenset[str],
+    only_files: bool = False,
+    leaders: frozenset[Member] = frozenset(),
+) -> Operation:
     """Return how a backup is made now in every repository, but for hosts left out on purpose.
 
     Raises RunError when there is none.
     """
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
-        contexts = tuple(design.contexts[each] for each in design.of(name) if each.host not in without)
+        members = sorted(design.of(name), key=lambda each: each not in leaders)
+        contexts = tuple(design.contexts[each] for each in members if each.host not in without)
         if engine.backups.back_up and (engine.backups.restore_files or not only_files):
             steps += engine.backups.back_up(contexts, asked)
     if not steps:
