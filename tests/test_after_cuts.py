@@ -13,6 +13,7 @@ import pytest
 
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
+from holdfast.components.galera.names import beside, replaced
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import binlog_files, partial_restore, run
 from holdfast.components.galera.service import restored_copy as galera_copy
@@ -116,6 +117,8 @@ def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:
     assert not binlog_files.is_loss(f"DROP TABLE shop.{binlog_files.LOADING}")
     assert not binlog_files.is_loss(f"DROP TABLE shop.{partial_restore.HALF}")
     assert not binlog_files.is_loss("")
+    assert not binlog_files.is_loss(f"DROP DATABASE {replaced('shop')}")
+    assert not binlog_files.is_loss(f"DROP TABLE orders in {beside('shop')}")
 
 
 def test_a_patch_knows_of_a_cut_until_it_is_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,5 +1,6 @@
 """Backups of Galera: what the binary log says, which pieces lead to a moment, and when a member makes one."""
 
+import io
 import subprocess
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -8,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.components.galera.service import archive
 from holdfast.components.galera.service.archive import due_repositories, listing
 from holdfast.components.galera.service.archive_progress import Archived, Progress
 from holdfast.components.galera.service.catalog import (
@@ -19,13 +21,16 @@ from holdfast.components.galera.service.catalog import (
     is_cut,
     lacks_binlog,
     reach_of,
+    without_newest_backup,
 )
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.galera.service.roles import archivist
-from holdfast.components.galera.service.state import RecoveryTarget
+from holdfast.components.galera.service.session import first_error
+from holdfast.components.galera.service.state import MemberState, RecoveryTarget
 from holdfast.components.restic.service.repository import Snapshot
 from holdfast.components.restic.service.retention import expired_streams
 from holdfast.model.backup_schedule import last_scheduled
+from test_galera_programs import member_a
 
 NOON = datetime(2026, 12, 18, 12, 0, tzinfo=UTC).timestamp()
 DAY = 86400.0
@@ -115,6 +120,36 @@ def test_who_takes_no_writes_makes_the_backups_if_there_is_such_a_member() -> No
     assert archivist(("a", "b", "c"), "c") == "b"
     assert archivist(("a",), "a") == "a"
     assert archivist((), "a") == ""
+
+
+@pytest.mark.parametrize(("b", "archives"), [("replica", False), ("", True)])
+def test_the_writer_archives_when_all_others_are_joining(
+    b: str, archives: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        archive, "states", lambda *_: {"b": MemberState("runs", b), "c": MemberState("runs", state=1)}
+    )
+    writer = MemberState("runs", "writer", members=("a", "b", "c"), writer="a")
+    assert archive.is_archivist(member_a(Path("/")), writer) is archives
+
+
+def test_a_restore_test_begins_with_the_backup_before_only_if_binlog_leads_on_from_there() -> None:
+    older, newest = full(100, 5), full(200, 20)
+    for binlog, base in ((log(5, 25, 210), older), (log(5, 19, 150), newest), (log(9, 25, 210), newest)):
+        assert base_of(without_newest_backup([older, newest, binlog], "one"), RecoveryTarget("one")) == base
+    assert without_newest_backup([newest], "one") == [newest]
+
+
+def test_an_answer_ends_with_the_error_that_quotes_the_word_whatever_came_before() -> None:
+    def error_in(*packets: bytes) -> bytes:
+        answer = io.BytesIO(b"".join(len(each).to_bytes(4, "little") + each for each in (*packets, b"\xffnear word")))
+        found = first_error(answer.read, b"word")
+        assert not answer.read()
+        return found
+
+    assert error_in(b"\x04", b"columns", b"\xfe", b"\x04word", b"\x00") == b""
+    assert error_in(b"\x04", b"\xffrefused") == b"\xffrefused"
+    assert error_in(bytes(2**24 - 1), b"\xffthe rest of a row", b"\x00") == b""
 
 
 def test_only_what_leads_to_a_moment_that_is_kept_stays_in_a_place() -> None:

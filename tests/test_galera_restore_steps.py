@@ -62,6 +62,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
         "FORMER": copies / "former",
         "LAST_VIEW": found.data / "gvwstate.dat",
         "ARCHIVED": tmp_path / "archived",
+        "UNSAVED": tmp_path / "unsaved",
         "START_TIMEOUT_S": 0.0,
         "as_server": found.as_server,
         "copy_in": lambda folder: SimpleNamespace(remove=lambda: files.remove(folder)),
@@ -112,6 +113,30 @@ def test_restored_data_that_do_not_start_are_rolled_back_with_their_journal(host
         restore.finish(host.facts, JOB)
     assert (host.has(), last_restore(), host.ended()) == (["old"], earlier, set())
     assert host.calls[-1] == "start while done"
+
+
+def test_one_member_does_not_roll_back_what_the_others_serve(host: Host) -> None:
+    restore.put_in_place(host.facts, JOB)
+    restore.mark(JOB, RESTORED)
+    host.others["c"] = MemberState(RUNS, "replica")
+    with pytest.raises(Failed, match="are on c already"):
+        restore.undo(host.facts, JOB)
+    assert (host.has(), last_restore().phase, (restore.FORMER / "old").exists()) == (["new"], RESTORED, True)
+
+
+@pytest.mark.parametrize(("repositories", "kept"), [(["full", "c"], []), (["full"], ["before-7.0"])])
+def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
+    host: Host, monkeypatch: pytest.MonkeyPatch, repositories: list[str], kept: list[str]
+) -> None:
+    def upload(_facts: facts.Facts, repository: str, _history: str) -> None:
+        if repository == "full":
+            raise Failed("no room")
+
+    monkeypatch.setattr(restore, "upload_backup", upload)
+    restore.save_present(host.facts, JOB, repositories)
+    restore.hold(host.facts, JOB)
+    restore.finish(host.facts, JOB)
+    assert [each.name for each in (host.data / ".copies").iterdir()] == kept
 
 
 def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:

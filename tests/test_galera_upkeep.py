@@ -17,7 +17,7 @@ from holdfast.components.galera.service.metrics import page
 from holdfast.components.galera.service.reload import changes
 from holdfast.components.galera.service.run import complaint, failed_starts, starting_words
 from holdfast.components.galera.service.state import MemberState
-from holdfast.components.galera.settings import DEFAULTS, parameters
+from holdfast.components.galera.settings import DEFAULTS, copy_options, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.components.galera.symptoms import SYMPTOMS
 from holdfast.design.design import make_design
@@ -27,6 +27,8 @@ from holdfast.model.activity import Activity
 from holdfast.model.logs import LogLine
 from holdfast.model.parameters import Scalar
 from holdfast.model.probes import Output
+from holdfast.model.task import Task
+from holdfast.runner import operation
 from holdfast.runner.diagnosis import diagnose
 
 
@@ -72,6 +74,9 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
         ("port", 3307, "find each other", "addresses stand under hosts"),
         ("ssl_ca", "/etc/ca", "certificates", "remove it"),
         ("innodb_flush_log_at_trx_commit", 2, "lose their power", "remove it"),
+        ("sync_binlog", 0, "lose their power", "remove it"),
+        ("binlog_checksum", "NONE", "point-in-time recovery", "remove it"),
+        ("log_slave_updates", False, "point-in-time recovery", "remove it"),
         ("innodb_buffer_pool_size", "2G", "an option of its own", "buffer_pool: 2gb"),
     ],
 )
@@ -95,6 +100,13 @@ def test_a_wrong_parameter_is_named_with_its_line() -> None:
 def test_every_default_is_right_and_a_running_server_takes_it() -> None:
     assert not {name: wrong for name, value in DEFAULTS.items() if (wrong := fault_of(name, value))}
     assert parameters(GaleraOptions())[0] == {}
+
+
+def test_a_copy_shares_what_shapes_data_and_nothing_that_refuses_or_ends_a_statement() -> None:
+    shapes: dict[str, Scalar] = {"innodb-ft-min-token-size": 2, "innodb_default_row_format": "compact"}
+    given = shapes | {"innodb_strict_mode": True, "max_statement_time": 5, "general_log": True}
+    shared = ("--innodb_ft_min_token_size=2", "--innodb_default_row_format=compact")
+    assert copy_options(GaleraOptions(parameters=given)) == shared
 
 
 def test_only_what_a_start_reads_waits_for_one() -> None:
@@ -210,3 +222,7 @@ def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_the
     (found,) = inventory(contexts[0], False).read(Output(0, json.dumps([listing("b", [], "")])))
     assert found.database == "sitedb"
     assert [task.member.host for task in back_up(contexts, datetime.now(UTC))] == ["b"]
+    steps = operation.back_up(
+        design, datetime.now(UTC), frozenset(), leaders=frozenset(design.of("sitedb")[1:2])
+    ).steps
+    assert [each.member for each in steps if isinstance(each, Task)] == [contexts[0].member], "not on the writer"

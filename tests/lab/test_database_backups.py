@@ -38,6 +38,7 @@ class Setup:
     - ``beside``: the name of a restored table whose own is taken. ``dropped``: how a drop is told.
     - ``ask_copy``: options of a copy's client, before a question. ``copy_starts_s``: until a copy answers.
     - ``purge``: a statement after which the server has forgotten a dropped table, as it does by itself in time.
+    - ``awkward``: statements that the database accepts, and that a replay could stumble over.
     - ``backup_unit``, ``restore_test_unit``: what the timers start.
     """
 
@@ -51,6 +52,7 @@ class Setup:
     ask_copy: tuple[str, ...]
     copy_starts_s: float
     purge: str
+    awkward: str
     backup_unit: str
     restore_test_unit: str
 
@@ -68,6 +70,7 @@ SETUPS = {
         ask_copy=("-d", "app", "-XqAtc"),
         copy_starts_s=0.0,
         purge="VACUUM pg_class",
+        awkward="VACUUM FULL single",
         backup_unit="pgbackrest-upkeep.service",
         restore_test_unit="pgbackrest-proof.service",
     ),
@@ -83,6 +86,9 @@ SETUPS = {
         ask_copy=("-D", "holdfast_drill", "-BNe"),
         copy_starts_s=30.0,
         purge="FLUSH TABLES",
+        # Two answer with rows; InnoDB's strict mode refuses the third.
+        awkward="OPTIMIZE TABLE single; ANALYZE TABLE single; "
+        "CREATE OR REPLACE TABLE lax (id INT PRIMARY KEY) ROW_FORMAT=FIXED",
         backup_unit="galera-backup.service",
         restore_test_unit="galera-proof.service",
     ),
@@ -209,6 +215,7 @@ def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Datab
         clients.go_on()
         # A named foreign key, as frameworks make them: a table beside this one must not claim the name too.
         make_table(database, "single", ", parent INT, CONSTRAINT parent FOREIGN KEY (parent) REFERENCES single (id)")
+        database.sql(setup.awkward)
         database.sql("DROP TABLE single")
         for name in ("single", setup.beside.format("single")):
             restore(database, "--before-drop", "--table", "single")

@@ -36,7 +36,7 @@ from holdfast.components.galera.names import (
     tool,
 )
 from holdfast.components.galera.offers import sql
-from holdfast.components.galera.settings import parameters
+from holdfast.components.galera.settings import copy_options, parameters
 from holdfast.components.galera.sites import SITE_MODULES, domain_of, report_of, site_parts
 from holdfast.components.galera.spec import GaleraOptions, is_arbitrator
 from holdfast.model.alert import at_two_sites
@@ -268,6 +268,7 @@ def _facts(context: Context) -> str:
         "places": store.places if store else (),
         "schedule": options.schedule,
         "questions": {name: literal(each) for name, each in options.check.items() if name in accounts(context)},
+        "copy_options": copy_options(GaleraOptions.of(context.layer)),
     }
     return json.dumps(facts, indent=2) + "\n"
 

@@ -24,6 +24,7 @@ _FIRST = ("it must be the same since the first start on all members", "remove it
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost when all servers lose their power", "remove it")
 _REPLICATION = ("replication depends on it", "remove it")
+_BINLOG = ("point-in-time recovery depends on the binlog as it is", "remove it")
 _MEMORY = ("it has an option of its own", "write buffer_pool: 2gb, beside parameters")
 _LOGIN = ("nobody would have to log in, or nobody could", "remove it")
 _OWNED = {
@@ -31,11 +32,15 @@ _OWNED = {
     "auto_increment_offset": _REPLICATION,
     "basedir": _FILES,
     "bind_address": _ADDRESSES,
+    "binlog_alter_two_phase": _BINLOG,
+    "binlog_checksum": _BINLOG,
     "binlog_format": _REPLICATION,
     "datadir": _FILES,
     "default_storage_engine": _REPLICATION,
+    "encrypt_binlog": _BINLOG,
     "enforce_storage_engine": _REPLICATION,
     "extra_port": _ADDRESSES,
+    "gtid_domain_id": _BINLOG,
     "innodb_autoinc_lock_mode": _REPLICATION,
     "innodb_buffer_pool_size": _MEMORY,
     "innodb_data_file_path": _FIRST,
@@ -49,15 +54,18 @@ _OWNED = {
     "innodb_read_only": _REPLICATION,
     "innodb_undo_directory": _FILES,
     "log_error": _FILES,
+    "log_slave_updates": _BINLOG,
     "lower_case_table_names": _FIRST,
     "pid_file": _FILES,
     "port": _ADDRESSES,
     "read_only": _REPLICATION,
     "require_secure_transport": _CERTIFICATES,
+    "server_id": _BINLOG,
     "skip_grant_tables": _LOGIN,
     "skip_name_resolve": _ADDRESSES,
     "skip_networking": _LOGIN,
     "socket": _FILES,
+    "sync_binlog": _DURABILITY,
     "transaction_read_only": _REPLICATION,
 }
 # Of Galera's own variables these change nothing that failover or the other members hang on.

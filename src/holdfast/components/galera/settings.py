@@ -1,5 +1,6 @@
 """The parameters of a member: our defaults, and those of the user over them, by when a server reads them."""
 
+import re
 from collections.abc import Mapping
 
 from holdfast.components.galera.parameters import catalogue, plain, written
@@ -26,6 +27,15 @@ DEFAULTS: Mapping[str, str] = {
     # What others wrote is written here by so many at a time.
     "wsrep_slave_threads": "4",
 }
+# What a replayed statement makes, or needs, beyond what its binlog event says. Not what only refuses statements, such
+# as innodb_force_primary_key: it may have been off when they ran. Nor memory, logs and timeouts: a copy has its own.
+_SHAPES_DATA = re.compile(
+    r"aria_block_size|block_encryption_mode|(character_set|collation)_(server|collations)|column_compression_.*"
+    r"|default_(regex_flags|week_format)|div_precision_increment|explicit_defaults_for_timestamp|ft_m.._word_len"
+    r"|innodb_(compression_.*|default_row_format|file_per_table|ft_.*(stopword.*|token_size)|undo_tablespaces)"
+    r"|(innodb_)?tmpdir|lc_time_names|max_sort_length|mhnsw_default_.*|mysql56_temporal_format|(new|old)_mode"
+    r"|old|old_passwords|plugin_.*|slave_type_conversions|thread_stack"
+)
 
 
 def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, str]]:
@@ -38,3 +48,9 @@ def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, 
     texts = {name: literal(written(name, value) or "") for name, value in sorted(wanted.items())}
     at_start = {name: text for name, text in texts.items() if catalogue()[name].at_start}
     return at_start, {name: text for name, text in texts.items() if name not in at_start}
+
+
+def copy_options(options: GaleraOptions) -> tuple[str, ...]:
+    """Return the parameters that a restored copy shares with the members, as options of its server."""
+    every = (each for group in parameters(options) for each in group.items())
+    return tuple(f"--{name}=" + text.strip("'") for name, text in every if _SHAPES_DATA.fullmatch(name))

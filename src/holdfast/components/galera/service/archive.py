@@ -5,7 +5,7 @@ due           a backup into every repository where one is due
 run           a backup into every repository, now
 list [--try]  what the repositories have, as JSON; --try: new binlog is archived first
 
-One member does this for all (`roles.archivist`).
+One member does this for all (`roles.archivist`). While that one is joining, the next archives the binlog.
 """
 
 import sys
@@ -24,8 +24,8 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, is_backup_due,
 from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
 from .catalog import Entry, is_cut, reach_of, restorable_until
 from .facts import DATA, SOCKET, USER, Facts, facts_for_root
-from .peers import state_of
-from .roles import SYNCED, archivist
+from .peers import state_of, states
+from .roles import archivist, takes_part
 from .state import MemberState
 from .store import ask, read_catalog, upload
 
@@ -70,10 +70,13 @@ def last_transaction() -> int:
 
 
 def is_archivist(facts: Facts, state: MemberState) -> bool:
-    """Tell whether this member makes the backups. At a standby site none does."""
-    # One that stands aside is synced without a role. Nobody else would take its turn.
-    takes_part = bool(state.role) or state.state == SYNCED
-    return takes_part and not state.read_only and archivist(state.members, state.writer) == facts.own
+    """Tell whether this member archives the binlog. At a standby site none does."""
+    if not takes_part(state) or state.read_only:
+        return False
+    if archivist(state.members, state.writer) == facts.own:
+        return True
+    able = {facts.own, *(name for name, each in states(facts, facts.others).items() if takes_part(each))}
+    return archivist([name for name in state.members if name in able], state.writer) == facts.own
 
 
 def upkeep(facts: Facts) -> None:
@@ -82,7 +85,9 @@ def upkeep(facts: Facts) -> None:
     # Without repositories: an apply has taken the backups out of the facts, and removes this timer at its end.
     places = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
     record(at=time.time(), places=places)
-    if due_repositories(time.time(), facts.schedule, progress()):
+    # Who only stands in for a joiner may be the writer, or its donor: the full backup waits, until it is overdue.
+    is_first = archivist(state.members, state.writer) == facts.own
+    if is_first and due_repositories(time.time(), facts.schedule, progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
 
 
@@ -162,9 +167,8 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
         if not (history := state_of(facts, facts.own).cluster):
             raise Failed("the database does not run on this host")
         for repository in repositories:
-            words = (f"history={history}", f"after={last_transaction()}")
             try:
-                upload(facts, repository, "full", "all.mbstream", words, "bash", "-c", BACKUP)
+                upload_backup(facts, repository, history)
             except Failed as error:
                 failures[repository] = str(error)
         before = progress()
@@ -172,6 +176,12 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
         newest = begun if len(failures) < len(repositories) else before.newest_backup
         record(places={}, backup=run, newest_backup=newest)
         return failures
+
+
+def upload_backup(facts: Facts, repository: str, history: str) -> None:
+    """Make a full backup in one repository. Raises Failed."""
+    words = (f"history={history}", f"after={last_transaction()}")
+    upload(facts, repository, "full", "all.mbstream", words, "bash", "-c", BACKUP)
 
 
 def back_up_now(facts: Facts) -> None:

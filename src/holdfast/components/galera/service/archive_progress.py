@@ -49,6 +49,7 @@ class Progress:
     """``at``: when the timer last ran.
 
     ``places``: by repository; empty on a member that does not archive, and after a backup until the next run.
+    ``replay_next``: the repositories whose next restore test begins with the backup before the newest.
     ``given``, ``opened``: when the last partial restore ended, and when the last copy was opened.
     """
 
@@ -57,6 +58,7 @@ class Progress:
     backup: BackupRun = field(default_factory=BackupRun)
     newest_backup: float = 0
     proofs: dict[str, RestoreTest] = field(default_factory=dict)
+    replay_next: frozenset[str] = frozenset()
     given: float = 0
     opened: float = 0
 

@@ -85,8 +85,8 @@ def transactions(binlog: bytes, domain: int) -> Iterator[Transaction]:
                 known = None
 
 
-def replaying(binlog: bytes, first: int, last: int) -> Iterator[str]:
-    """Yield the statements that replay the events between two offsets, which enclose transactions. Raises Failed.
+def replaying(binlog: bytes, first: int, last: int) -> Iterator[tuple[int, str]]:
+    """Yield the statements that replay the transactions between two offsets, each behind its own. Raises Failed.
 
     Not `mariadb-binlog | mariadb`: that client splits text by other rules than the server, so an application could
     hide a statement for the superuser in one of its own. Here no event is ever text.
@@ -96,19 +96,19 @@ def replaying(binlog: bytes, first: int, last: int) -> Iterator[str]:
         if kind in _IDLE or not (kind == _FORMAT or first <= begin < last):
             continue
         if kind == _GTID:
-            yield from () if body[12] & _ALONE else ("START TRANSACTION",)
+            yield from () if body[12] & _ALONE else ((begin, "START TRANSACTION"),)
         elif kind == _XID:
-            yield "COMMIT"
+            yield begin, "COMMIT"
         elif kind == _TABLE_MAP:
             tables += binlog[begin:end]
         elif kind in _ROWS:
             rows += binlog[begin:end]
             if body[6] & _LAST_ROWS or len(rows) >= PIECE_BYTES:
-                yield _applying(tables + rows)
+                yield begin, _applying(tables + rows)
                 tables, rows = bytearray() if body[6] & _LAST_ROWS else tables, bytearray()
         else:
             # The server refuses a kind that it cannot apply.
-            yield _applying(binlog[begin:end])
+            yield begin, _applying(binlog[begin:end])
 
 
 def _applying(events: bytes | bytearray) -> str:

@@ -7,6 +7,7 @@ galera-tool binlog_files FACTS replay FILE FOLDER NUMBER TARGET
 """
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import closing
@@ -28,6 +29,8 @@ HEAD_BYTES = 1 << 16
 LOADING = "holdfast_loading"
 # Objects of the programs here: nobody wants these back.
 OWN = ("holdfast.", LOADING)
+# The databases that an import works in. No application's name has a "-".
+_OF_IMPORT = re.compile(r"(DROP DATABASE|.* in) \w+-(import|replaced)")
 # One transaction may rewrite the largest table.
 REPLAY_TIMEOUT_S = 86400.0
 
@@ -74,24 +77,25 @@ def last_drop(domain: int) -> dict[str, Any]:
 
 def is_loss(drops: str) -> bool:
     """Tell whether somebody may want back what a transaction has dropped."""
-    return bool(drops) and not any(name in drops for name in OWN)
+    return bool(drops) and not any(name in drops for name in OWN) and not _OF_IMPORT.fullmatch(drops)
 
 
 def replay(file: Path, folder: Path, number: int, target: RecoveryTarget, domain: int) -> dict[str, Any]:
     """Give a copy what a file has after a transaction, up to a target. Return the last one, and whether that is all.
 
-    Raises Failed.
+    If one fails, return its number as ``failed``, with ``at`` and ``why``. Raises Failed.
     """
     binlog = file.read_bytes()
     new = [each for each in transactions(binlog, domain) if each.number > number]
     wanted = list(up_to(new, target))
     if wanted:
         with closing(Session(str(folder / "socket"))) as copy:
-            try:
-                for statement in replaying(binlog, wanted[0].begin, wanted[-1].end):
-                    copy.run(statement, REPLAY_TIMEOUT_S)
-            except Failed as error:
-                raise Failed(f"{file.name} cannot be replayed after transaction {number}: {error}") from None
+            for offset, statement in replaying(binlog, wanted[0].begin, wanted[-1].end):
+                try:
+                    copy.apply(statement, REPLAY_TIMEOUT_S)
+                except Failed as error:
+                    failed = next(each for each in wanted if offset < each.end)
+                    return {"failed": failed.number, "at": failed.at, "why": str(error)}
     return {"number": wanted[-1].number if wanted else number, "reached": len(wanted) < len(new)}
 
 

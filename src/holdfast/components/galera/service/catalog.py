@@ -113,6 +113,14 @@ def is_cut(catalog: Sequence[Entry], base: Entry) -> bool:
     return any(each.history == base.history and each.after > reach for each in catalog)
 
 
+def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[Entry]:
+    """Return the catalog without a history's newest backup, if binlog leads there from the one before."""
+    fulls = sorted((each for each in catalog if each.full and each.history == history), key=lambda each: each.ended)
+    if len(fulls) < 2 or is_cut(catalog, fulls[-2]):
+        return catalog
+    return [each for each in catalog if each != fulls[-1]]
+
+
 def lacks_binlog(catalog: Sequence[Entry], base: Entry, target: RecoveryTarget, number: int) -> bool:
     """Tell whether a target may include transactions after ``number``, where the binlog behind a backup ends."""
     if target.before:

@@ -27,6 +27,8 @@ FORCED = Path("/run/mysqld/forced.json")
 # second is there. Then the progress of the restore, and what the next apply says of it.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")
 SEED_NOTE, SEEDED = Path("/run/galera-seed/note.json"), Path("/var/lib/galera-archive/seeded")
+# A person writes the number of a transaction there: the first data end before it.
+SEED_BEFORE = Path("/run/galera-seed/before")
 # The changes that a member has received and not applied, when they outgrow the ring buffer.
 GCACHE_PAGES = "gcache.page.*"
 
@@ -42,6 +44,7 @@ class Facts:
     ``domain``: the cluster's GTID domain. ``store``: the program that keeps backups, "" for
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
     whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
+    ``copy_options``: the members' parameters that a restored copy must have too, as options of the server.
     """
 
     own: str
@@ -61,6 +64,7 @@ class Facts:
     schedule: str
     questions: dict[str, str]
     report: str = ""
+    copy_options: tuple[str, ...] = ()
 
     @property
     def others(self) -> tuple[str, ...]:

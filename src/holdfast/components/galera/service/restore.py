@@ -1,6 +1,6 @@
 """Point-in-time recovery of the whole cluster: galera-tool restore FACTS VERB RESTORE
 
-prepare  this member restores the backup beside the database, which keeps running
+prepare  this member restores the backup beside the database, which keeps running, and backs that up
 hold     this member stops, and waits with all others for the one that restores
 finish   that one puts the restored data in place and bootstraps the cluster; the others get an SST
 undo     an unfinished restore is rolled back: the cluster starts with the data that it had
@@ -11,18 +11,19 @@ ask for it before they start. So it does not matter who loses power or comes bac
 
 import sys
 import time
+from collections.abc import Iterable
 from dataclasses import replace
 
 from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 
-from .archive import archive_binlogs
+from .archive import archive_binlogs, upload_backup
 from .catalog import Entry, base_of
 from .decision import RESTORES, RUNS
 from .facts import COPIES, DATA, LAST_VIEW, Facts, facts_for_root
 from .peers import state_of, states
-from .restore_journal import ARCHIVED, ENDED, RESTORE, ended_here, last_restore, write_ended
+from .restore_journal import ARCHIVED, ENDED, RESTORE, UNSAVED, ended_here, last_restore, write_ended
 from .restored_copy import copy_in, recover, stop
 from .state import DONE, PREPARED, RESTORED, RecoveryTarget, Restore, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
@@ -61,12 +62,29 @@ def start_server() -> None:
 
 def prepare(facts: Facts, job: Restore) -> None:
     """Restore the backup beside the database. Raises Failed: nothing has changed then."""
-    if state_of(facts, facts.own).role:
+    if serves := state_of(facts, facts.own).role:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
-    number = get_data(facts, job.goal, read_catalog(facts)[0])
+    catalog, silent = read_catalog(facts)
+    number = get_data(facts, job.goal, catalog)
+    # Unless the copy has just replayed all of it, nobody knows whether the binlog leads back to the present data.
+    if serves and job.goal != RecoveryTarget(job.left):
+        save_present(facts, job, [each for each in facts.places if each not in silent])
     mark(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
+
+
+def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> None:
+    """Make a full backup for --undo in the first repository that takes it. If none does, `finish` keeps the data."""
+    for repository in repositories:
+        try:
+            upload_backup(facts, repository, job.left)
+        except Failed as error:
+            print(f"{repository} takes no backup of the present data: {error}")
+        else:
+            files.remove(UNSAVED)
+            return
+    records.write(UNSAVED, job.since)
 
 
 def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...]) -> int:
@@ -104,11 +122,16 @@ def hold(facts: Facts, job: Restore) -> None:
     start_server()
 
 
+def others_running(facts: Facts) -> str:
+    """Return the names of the other members that run in a cluster, "" for none."""
+    return ", ".join(name for name, each in states(facts, facts.others).items() if each.phase == RUNS)
+
+
 def finish(facts: Facts, job: Restore) -> None:
     """Put the data in place, and bootstrap the cluster with them; roll back if it does not start. Raises Failed."""
     if phase_of(job) == RESTORES:
-        if serving := [name for name, each in states(facts, facts.others).items() if each.phase == RUNS]:
-            raise Failed(f"{', '.join(serving)} still serves: run the same command again")
+        if serving := others_running(facts):
+            raise Failed(f"{serving} still serves: run the same command again")
         put_in_place(facts, job)
         mark(job, RESTORED)
         start_server()
@@ -116,9 +139,10 @@ def finish(facts: Facts, job: Restore) -> None:
         raise Failed(f"the restored data did not start within {START_TIMEOUT_S:g} s; {roll_back(facts, job)}")
     # Passwords may have changed since.
     as_server(TOOL, "accounts", FACTS, "apply")
-    if any(each.unarchived == job.since for each in states(facts, facts.members).values()):
+    unarchived = any(each.unarchived == job.since for each in states(facts, facts.members).values())
+    if unarchived or records.read_or(str, UNSAVED, "") == job.since:
         in_copies(f"[ ! -d former ] || {{ mv former before-{job.since} && sync -f .; }}")
-        print(f"no repository has all binlog, so --undo lacks some; the former data stay in {COPIES}/before-*")
+        print(f"--undo may lack some of the former data, so they stay in {COPIES}/before-*")
     mark(job, DONE)
     as_server("rm", "-rf", "--", str(FORMER))
     print("the database runs with the restored data; the other members get a state transfer")
@@ -161,6 +185,10 @@ def in_copies(script: str) -> None:
 
 def undo(facts: Facts, job: Restore) -> None:
     """Roll a restore back, unless it has finished. Raises Failed."""
+    if phase_of(job) == RESTORED and (serving := others_running(facts)):
+        # This member would join them again, and lose the former data in the state transfer.
+        way = "finish the restore by running its command again, and then give --undo"
+        raise Failed(f"the restored data are on {serving} already: {way}")
     if phase_of(job) != DONE:
         print(roll_back(facts, job))
 

@@ -15,6 +15,8 @@ T = TypeVar("T")
 RESTORE = Path("/var/lib/galera-archive/restore.json")
 # The `Restore` for which this member, as the last writer, has archived all its binlog.
 ARCHIVED = Path("/var/lib/galera-archive/handed-over.json")
+# The `Restore.since` of a restore that could make no full backup of the data that it replaces.
+UNSAVED = Path("/var/lib/galera-archive/unsaved.json")
 # The histories that restores on this host have ended.
 ENDED = Path("/var/lib/galera-archive/ended.json")
 

@@ -16,6 +16,7 @@ from holdfast.host.restore_tests import RestoreTest
 from .accounts import patterns
 from .archive import archive_binlogs, last_transaction
 from .archive_progress import progress, record
+from .catalog import without_newest_backup
 from .facts import USER, Facts, facts_for_root
 from .peers import state_of
 from .restored_copy import sql, temporary_copy
@@ -56,6 +57,11 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     committed = last_transaction()
     archive_binlogs(facts, history, relist=True)
     catalog = [each for each in read_catalog(facts)[0] if each.repository == repository]
+    # The test follows the daily backup closely. So every other one begins with the backup before, and replays a day.
+    turns = progress().replay_next
+    if repository in turns:
+        catalog = list(without_newest_backup(catalog, history))
+        record(replay_next=turns - {repository})
     with temporary_copy(facts, "proof", RecoveryTarget(history), catalog) as (socket, number):
         if number < committed:
             raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
@@ -64,6 +70,7 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
             answer = ask_as_reader(socket, database, question)
             if answer.splitlines()[:1] in ([], ["0"], [""], ["NULL"]):
                 raise Failed(f"in {database}, {question} answers {answer or 'nothing'}")
+    record(replay_next=turns ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
 
 

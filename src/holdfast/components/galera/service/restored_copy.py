@@ -36,6 +36,9 @@ SERVER = (
     # A row travels whole, and an update has it twice.
     LARGE_PACKETS,
     "--innodb-buffer-pool-size=256M",
+    # The cluster has accepted every statement, under settings that may have changed since. So the copy refuses none.
+    "--innodb-strict-mode=OFF",
+    "--system-versioning-alter-history=KEEP",
     # It can be recreated at any time.
     "--innodb-flush-log-at-trx-commit=0",
 )
@@ -55,6 +58,14 @@ RECOVER = (
 START_TIMEOUT_S, STOP_TIMEOUT_S = 120.0, 600.0
 
 
+class ReplayError(Failed):
+    """The copy has not taken the transaction of that ``number``."""
+
+    def __init__(self, number: int, at: float, why: str) -> None:
+        super().__init__(f"transaction {number} of {utc(at)} cannot be replayed ({why}); those before it can")
+        self.number = number
+
+
 def copy_in(folder: Path) -> RestoredCopy:
     """Return the copy in a folder."""
     return RestoredCopy(folder, as_server, stop)
@@ -65,14 +76,16 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
     base = base_of(catalog, target)
     download(facts, base, "mbstream", "--extract", "--directory", str(folder))
     as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
-    number = position_of(folder)
+    number = position_of(facts, folder)
     print(f"restored the backup of {utc(base.begun)} from {base.repository}", flush=True)
-    start(folder)
+    start(facts, folder)
     for each in binlogs_after(catalog, base, number):
         file = folder / each.name
         download(facts, each, "dd", f"of={file}", "status=none")
         found = ask("binlog_files", "replay", str(file), str(folder), str(number), records.text(target))
         as_server("rm", "--", str(file))
+        if "failed" in found:
+            raise ReplayError(found["failed"], found["at"], found["why"])
         number = int(found["number"])
         if found["reached"]:
             return number
@@ -82,9 +95,9 @@ def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequenc
     return number
 
 
-def position_of(folder: Path) -> int:
+def position_of(facts: Facts, folder: Path) -> int:
     """Return the last transaction that the files of a copy have. Raises Failed."""
-    said = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *own_files(folder))
+    said = as_server("sh", "-c", '"$0" "$@" 2>&1', *RECOVER, *facts.copy_options, *own_files(folder))
     found = re.search(r"Recovered position:\s*[0-9a-f-]{36}:-?\d+,\d+-\d+-(\d+)", said)
     if not found:
         raise Failed("the backup does not say which transaction is its last one")
@@ -96,11 +109,11 @@ def own_files(folder: Path) -> tuple[str, ...]:
     return (f"--datadir={folder}", f"--socket={folder / 'socket'}", f"--pid-file={folder / 'pid'}")
 
 
-def start(folder: Path) -> None:
+def start(facts: Facts, folder: Path) -> None:
     """Start a server with a copy, which only its socket leads to. Raises Failed."""
     log = f"--log-error={folder / 'server.log'}"
     # Nobody's child: its end is seen by whoever stops it.
-    as_server("sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER, *own_files(folder), log)
+    as_server("sh", "-c", '"$0" "$@" >/dev/null 2>&1 &', *SERVER, *facts.copy_options, *own_files(folder), log)
     for _ in polls(START_TIMEOUT_S, 0.2):
         with suppress(Failed):
             sql(folder / "socket", "SELECT 1", START_TIMEOUT_S)
@@ -144,7 +157,7 @@ def temporary_copy(
 def open_copy(facts: Facts, target: RecoveryTarget) -> None:
     """Recover a copy, and leave it running. Raises Failed."""
     copy, catalog = copy_in(COPIES / "open"), read_catalog(facts)[0]
-    server = (*SERVER, *own_files(copy.folder))
+    server = (*SERVER, *facts.copy_options, *own_files(copy.folder))
     with copy.opening(base_of(catalog, target).data_bytes, UNIT, server, f"User={USER}") as folder:
         recover(facts, folder, target, catalog)
         stop(folder)

@@ -66,6 +66,11 @@ def role_of(own: str, server: ServerStatus) -> str:
     return "" if server.stands_aside else REPLICA
 
 
+def takes_part(state: MemberState) -> bool:
+    """Tell whether a member's binlog keeps up with the cluster. One that stands aside is synced without a role."""
+    return bool(state.role) or state.state == SYNCED
+
+
 def archivist(members: Sequence[str], writer: str) -> str:
     """Return who makes the backups: the last member that takes no writes, "" when nobody serves."""
     return max(members, key=lambda name: (name != writer, members.index(name)), default="")

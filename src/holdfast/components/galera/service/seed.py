@@ -17,10 +17,11 @@ from holdfast.model.backup_schedule import utc
 
 from .catalog import binlogs_after, lacks_binlog, last_backup, restorable_until
 from .decision import READY, RESTORES
-from .facts import EMPTY, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root
+from .facts import EMPTY, SEED_BEFORE, SEED_NOTE, SEED_WANTED, SEEDED, Facts, facts_for_root
 from .peers import state_of
 from .restore import FORMER, get_data, mark, put_in_place, start_server
 from .restore_journal import last_restore
+from .restored_copy import ReplayError
 from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
 from .store import as_server, read_catalog
 
@@ -64,14 +65,22 @@ def seed(facts: Facts) -> None:
     # Up to a gap in the binlog, if there is one: nothing better is left, and nobody may be there to choose.
     usable = (base, *binlogs_after(catalog, base, base.after))
     gap = lacks_binlog(catalog, base, RecoveryTarget(base.history), max(base.after, usable[-1].upto))
-    get_data(facts, RecoveryTarget(base.history), usable if gap else catalog)
+    target = RecoveryTarget(base.history, before=records.read_or(int, SEED_BEFORE, 0))
+    try:
+        get_data(facts, target, usable if gap else catalog)
+    except ReplayError as error:
+        # Unlike a gap it may pass, as a full disk does. So only a person gives up the rest.
+        way = f"to start without it and all later ones, run this on {facts.own}: echo {error.number} > {SEED_BEFORE}"
+        raise Failed(f"{error}; {way}") from None
     if not is_wanted(facts):
         raise Failed("this member does not wait for data any more")
     until = f"it has all that was written until {utc(restorable_until(catalog, base))}"
     until += "; later changes are lost behind a gap in the binlog" if gap else ""
+    if target.before:
+        until = f"as you asked, it ends before transaction {target.before}"
     unheard = "".join(f"; {name} did not answer, and may have newer data" for name in silent)
     files.replace(SEEDED, f"the database comes from its backups: {until}{unheard}\n")
-    job = Restore(SEED, since=str(time.time()), left=base.history, goal=RecoveryTarget(base.history))
+    job = Restore(SEED, since=str(time.time()), left=base.history, goal=target)
     mark(job, RESTORES)
     start_with(facts, job)
 

@@ -3,7 +3,10 @@
 import errno
 import os
 import pwd
+import secrets
 import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pymysql  # type: ignore[import-untyped]
@@ -23,6 +26,8 @@ TRANSIENT = (0, 1047, 1053, 1180, 1205, 1213, 1317, 1927)
 # No such table, no such database.
 MISSING = (1146, 1049)
 NO_SUCH_SESSION, _TLS_ERROR = 1094, 2026
+# The first byte of an error packet; the size of a packet that goes on in the next one.
+_ERROR, _FULL_PACKET_BYTES = b"\xff", 2**24 - 1
 _SESSIONS = """SELECT CONCAT(ID, ' ', COMMAND <> 'Sleep' OR trx_id IS NOT NULL) FROM information_schema.PROCESSLIST
     LEFT JOIN information_schema.INNODB_TRX ON trx_mysql_thread_id = ID
     WHERE HOST LIKE '%:%' AND COMMAND <> 'Binlog Dump'"""
@@ -62,18 +67,37 @@ class Session:
 
     def run(self, statement: str | bytes, timeout_s: float) -> list[tuple[bytes | None, ...]]:
         """Run one statement, never several, and return its rows as they came. Raises as `query`."""
+        with self._connected(timeout_s) as connection:
+            cursor = connection.cursor()
+            cursor.execute(statement)
+        return list(cursor.fetchall())
+
+    def apply(self, statement: str, timeout_s: float) -> None:
+        """Run one statement, and discard its answer, however malformed. Raises as `query`.
+
+        When `BINLOG` replays a statement that has a result, such as OPTIMIZE TABLE, the server never ends that
+        result. So we then ask for a database whose name nobody can guess: the error that quotes it is the end.
+        Not by a statement, whose error would depend on the `sql_mode` that the event has left.
+        """
+        word = f"end_{secrets.token_hex(16)}"
+        with self._connected(timeout_s) as connection:
+            connection._execute_command(pymysql.constants.COMMAND.COM_QUERY, statement)
+            connection._execute_command(pymysql.constants.COMMAND.COM_INIT_DB, word)
+            if error := first_error(connection._read_bytes, word.encode()):
+                pymysql.err.raise_mysql_exception(error)
+
+    @contextmanager
+    def _connected(self, timeout_s: float) -> Iterator[Any]:
         try:
             self._connection = self._connection or self._connect(timeout_s)
             # PyMySQL has no public way to give each statement its own timeout.
             self._connection._read_timeout = self._connection._write_timeout = timeout_s
-            cursor = self._connection.cursor()
-            cursor.execute(statement)
+            yield self._connection
         except pymysql.Error as error:
             failure = _failure(error, timeout_s)
             if not isinstance(failure, SqlError):
                 self.close()
             raise failure from error
-        return list(cursor.fetchall())
 
     def _connect(self, timeout_s: float) -> Any:
         connection = pymysql.Connection(
@@ -118,6 +142,18 @@ class RemoteSession(Session):
 
     def _connect(self, timeout_s: float) -> Any:
         return _TlsConnection(**self._login, connect_timeout=timeout_s, **_options(timeout_s))
+
+
+def first_error(read: Callable[[int], bytes], word: bytes) -> bytes:
+    """Read packets up to the error that quotes a word; return the first other error, b"" if there was none."""
+    found, goes_on = b"", False
+    while True:
+        packet = read(int.from_bytes(read(4)[:3], "little"))
+        if packet.startswith(_ERROR) and not goes_on:
+            if word in packet:
+                return found
+            found = found or packet
+        goes_on = len(packet) == _FULL_PACKET_BYTES
 
 
 def _options(timeout_s: float) -> dict[str, Any]:
