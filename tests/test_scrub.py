@@ -39,6 +39,18 @@ def test_other_contents_are_found(mounts: Mounts, text: str) -> None:
     assert differing(mounts) == ["app/2026/picture"]
 
 
+def test_holes_are_not_read_unless_a_copy_has_data_there(mounts: Mounts) -> None:
+    for brick in mounts.bricks.values():
+        os.truncate(brick / "app/2026/picture", 2**42)
+    assert differing(mounts) == []
+    os.truncate(mounts.bricks["b"] / "app/2026/picture", 2**41)
+    assert differing(mounts) == ["app/2026/picture"]
+    for brick in mounts.bricks.values():
+        os.truncate(brick / "app/2026/picture", 2**21)
+    (mounts.bricks["b"] / "app/2026/picture").write_bytes(os.urandom(2**21))
+    assert differing(mounts) == ["app/2026/picture"]
+
+
 def test_what_only_some_copies_have_is_found(mounts: Mounts) -> None:
     (mounts.bricks["a"] / "app/2026/picture").unlink()
     (mounts.bricks["c"] / "app/.glusterfs").mkdir()

@@ -34,6 +34,9 @@ READERS, BATCH = 8, 256
 ATTEMPTS, CHANGES = 3, 5
 # No file is given up sooner: a heal does nothing while a brick restarts, or self-heal has locked the file.
 HEAL_TIMEOUT_S = 120.0
+# Holes cost an application no room, and terabytes of them would take the scrub days. A file of at least this size
+# that has data in less than this share of it, on every brick, is compared by its size only.
+SPARSE_BYTES, SPARSE_SHARE = 2**20, 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +167,15 @@ def _versions(mounts: Mounts, listed: Callable[[Path], frozenset[str]], path: Pa
     whole = _version(mounts.volume / path, read=False)
     if whole.kind in ("missing", "unreadable"):
         return dict.fromkeys(mounts.bricks, whole)
-    return {brick: _version(top / path) for brick, top in mounts.bricks.items()}
+    read = not all(_is_sparse(top / path) for top in mounts.bricks.values())
+    return {brick: _version(top / path, read) for brick, top in mounts.bricks.items()}
+
+
+def _is_sparse(path: Path) -> bool:
+    with suppress(OSError):
+        found = path.lstat()
+        return found.st_size >= SPARSE_BYTES and found.st_blocks * 512 < found.st_size * SPARSE_SHARE
+    return False
 
 
 def _version(path: Path, read: bool = True) -> Version:
@@ -176,8 +187,10 @@ def _version(path: Path, read: bool = True) -> Version:
             return DIRECTORY
         if stat.S_ISLNK(found.st_mode):
             return Version("link", content=str(path.readlink()))
-        if not stat.S_ISREG(found.st_mode) or not read:
+        if not stat.S_ISREG(found.st_mode):
             return PRESENT
+        if not read:
+            return Version("file", size_bytes)
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
             return Version("file", size_bytes, hashlib.file_digest(file, "sha256").hexdigest())
     except OSError as error:
