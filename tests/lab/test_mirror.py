@@ -81,7 +81,11 @@ def test_the_standby_has_the_same_files_and_lets_no_application_in(sites: LabClu
     as_app(sites, "a", "mkdir -m 700 sub; echo 1 > 'sub/a b'; echo 2 > old; ln -s /etc link")
     assert len(listing(sites, "a")) == 5
     seconds_until(lambda: listing(sites, "z") == listing(sites, "a"))
+    # A sparse file holds up no pass. Made beside the folder, so that none sees it empty.
+    sites.inside("a", "sh", "-ec", f"cd {ROOT}; truncate -s 15T holes; mv holes app/")
     as_app(sites, "a", "rm old")
+    seconds_until(lambda: not any(each.startswith("old ") for each in listing(sites, "z")))
+    as_app(sites, "a", "rm -f holes")
     seconds_until(lambda: listing(sites, "z") == listing(sites, "a"))
     assert replaced(sites, "z") == {"old"}
     assert as_app(sites, "z", "echo inside") == ""

@@ -19,7 +19,13 @@ GROUP = 65534
 REPLACED, LOST, RETENTION_S = Path(".replaced"), "lost-", 7 * 86400
 # rsync's exit code when a file was deleted while it ran.
 VANISHED = 24
+# Those for trouble with single files: one cannot be written, or read.
+SOME_FILES = (11, 23)
 TICK_S = 0.5
+
+
+class IncompleteError(Failed):
+    """Some files of one application were not copied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,17 +54,27 @@ def copy(settings: Settings, source: str, meanwhile: Callable[[], object], lost_
     _prune_replaced()
     # A second attempt must not overwrite what the first one has put aside.
     aside = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
+    incomplete = list[IncompleteError]()
     for name, owner in settings.owners.items():
         argv = (
             *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # To the nanosecond: a file may change twice in one second and keep its size.
             "--modify-window=-1",
+            # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
+            # writes every file by the kilobyte: too slow for a shared folder.)
+            f"--max-size={shutil.disk_usage('.').total}",
             # Root reads the key, but writes nothing among an application's links.
             f"--copy-as={owner}:{GROUP}",
             *("--delete-delay", "--backup", f"--backup-dir={settings.root}/{_own_folder(aside / name, owner)}"),
             *(f"rsync://{source}/{name}/", f"{settings.root}/{name}/"),
         )
-        _run(argv, os.environ | {"RSYNC_CONNECT_PROG": way}, meanwhile)
+        try:
+            _run(argv, os.environ | {"RSYNC_CONNECT_PROG": way}, meanwhile)
+        except IncompleteError as error:
+            # An application that spoils its own copy spoils no other one.
+            incomplete.append(error)
+    if incomplete:
+        raise incomplete[0]
 
 
 def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> None:
@@ -75,7 +91,7 @@ def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Calla
             process.communicate()
             raise
     if process.returncode not in (0, VANISHED):
-        raise Failed(
+        raise (IncompleteError if process.returncode in SOME_FILES else Failed)(
             complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
         )
 
