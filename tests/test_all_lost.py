@@ -254,7 +254,7 @@ def test_each_empty_folder_gets_its_files_and_none_counts_as_new_while_a_place_i
     uploads, invoices = tmp_path / "uploads", tmp_path / "invoices"
     write(uploads, picture="old")
     write(invoices, first="1", second="2")
-    assert back_up(["app"], restic_settings.settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
+    assert back_up("app", restic_settings.settings().places, wait=repository.SHORT_LOCK_WAIT) == {}
     write(uploads, picture="of the other hosts")
     write(invoices)
     silent.set()

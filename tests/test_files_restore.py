@@ -1,5 +1,6 @@
 """Restoring an application's files, with the real restic: undo, what is refused, and a restore that was cut off."""
 
+import json
 import os
 import shutil
 import signal
@@ -9,12 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.restic.service import progress, pruning, repository, restoring, settings
-from holdfast.components.restic.service.backups import back_up, back_up_all
+from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service import progress, pruning, repository, restoring, rounds, settings
+from holdfast.components.restic.service.backups import back_up
 from holdfast.components.restic.service.retention import expired_files
-from holdfast.host import records
+from holdfast.components.restic.service.rounds import back_up_all
+from holdfast.host import commands, locks, records
 from holdfast.host.errors import Failed
+from holdfast.host.peers import background
+from holdfast.host.waiting import wait_until
 from holdfast.model.backup_schedule import DAY_S
+from holdfast.model.probes import Output, Reading, State
+from holdfast.model.warnings import Code
 from test_all_lost import WITH_RESTIC, read, write
 
 pytestmark = pytest.mark.slow
@@ -32,7 +39,7 @@ def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     records.write(tmp_path / "SETTINGS", settings.Settings("a", 7, (place,), {"app": own}))
     repository.restic(place, "init")
     write(folder, old="1")
-    assert back_up(["app"], [place], wait=repository.SHORT_LOCK_WAIT) == {}
+    assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
     write(folder, new="2")
     return folder
 
@@ -111,6 +118,81 @@ def test_the_second_host_backs_up_a_shared_folder_while_the_first_one_does_not(u
     assert read(uploads) == {"new": "2", "later": "3"}
 
 
+def share(folder: Path) -> settings.Application:
+    """Make it a folder that other hosts write to."""
+    own = settings.Application((str(folder),), "app-of-a-test", (str(folder),))
+    records.write(settings.SETTINGS, replace(settings.settings(), applications={"app": own}))
+    return own
+
+
+@WITH_RESTIC
+@pytest.mark.skipif(
+    "fd-based-mount" not in commands.run(("mount", "--version"), 10).stdout, reason="this mount ignores =recursive"
+)
+def test_a_new_server_follows_no_link_that_another_host_puts_into_a_shared_folder(
+    uploads: Path, tmp_path: Path
+) -> None:
+    own, (place,) = share(uploads), settings.settings().places
+    write(tmp_path / "programs", program="genuine")
+    write(uploads / "a", **{str(each): os.urandom(50_000).hex() for each in range(300)})
+    write(uploads / "z", program="of the application")
+    (uploads / "link").symlink_to("a")
+    with (uploads / "holes").open("w") as file:
+        file.truncate(20_000_000)
+    assert back_up("app", [place], wait=repository.SHORT_LOCK_WAIT) == {}
+    backup = repository.snapshots(place)[-1]
+    write(uploads)
+
+    def swap() -> None:
+        wait_until("the directory", (uploads / "z").is_dir, 60, 0.001)
+        (uploads / "z").rename(uploads / "y")
+        (uploads / "z").symlink_to(tmp_path / "programs")
+
+    background(swap)
+    with suppress(Failed):
+        restoring.restore_folders(place, backup, own, missing=False)
+    assert read(tmp_path / "programs") == {"program": "genuine"}
+    restoring.restore_folders(place, backup, own, missing=False)
+    assert (read(uploads / "z"), (uploads / "link").readlink()) == ({"program": "of the application"}, Path("a"))
+    assert (uploads / "holes").stat().st_blocks < 1000
+
+
+def reading() -> Reading:
+    """Return what `status` makes of the record."""
+    answer = {"now": progress.progress().at, "note": json.loads(progress.PROGRESS.read_text()), "checks": {}}
+    return read_files(Output(0, json.dumps(answer), ""), saves=True)
+
+
+@WITH_RESTIC
+def test_a_backup_that_outlasts_its_turn_holds_up_no_other_one_and_still_ends(
+    uploads: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    known = settings.settings()
+    write(tmp_path / "large", film="1")
+    slow = settings.Application((str(tmp_path / "large"),), "app-of-a-test")
+    records.write(settings.SETTINGS, replace(known, applications={"a-slow-one": slow, **known.applications}))
+    for name in settings.settings().applications:
+        progress.mark(name)
+    with (uploads / "holes").open("w") as file:
+        file.truncate(2 * shutil.disk_usage(uploads).total)
+    monkeypatch.setattr(rounds, "TURN_S", 0)
+    running = dict[str, rounds.Backup]()
+    with locks.locked(progress.lock_of("a-slow-one"), 0):
+        assert rounds.make_round(running, known.places) == {}
+        wait_until("the other backup", lambda: "app" not in running or running["app"].outcome.done(), 600)
+        assert rounds.make_round(running, ()) == {}
+        assert list(running) == ["a-slow-one"]
+        found = reading()
+        assert (found.state, "newest_backup" in found.facts) == (State.OK, False)
+        assert "a-slow-one" in found.warnings[Code.BACKUP_OVERDUE]
+        assert "uploads/holes" in found.warnings[Code.BACKUP_INCOMPLETE]
+    running["a-slow-one"].outcome.result(600)
+    assert rounds.make_round(running, ()) == {}
+    assert Code.BACKUP_OVERDUE not in reading().warnings
+    made = [(each.application, each.files) for each in repository.snapshots(known.places[0])]
+    assert made == [("app", 1), ("app", 1), ("a-slow-one", 1)]
+
+
 @WITH_RESTIC
 def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_path: Path) -> None:
     place = replace(settings.settings().places[0], here=True)
@@ -119,7 +201,7 @@ def test_forged_duplicates_make_prune_delete_no_real_data(uploads: Path, tmp_pat
     twins = [shutil.copytree(root, tmp_path / f"twin{number}") for number in range(5)]
     (uploads / "new").write_text(text := os.urandom(50_000).hex())
     for each in (root, *twins):
-        back_up(["app"], [replace(place, repository=str(each))], wait=repository.SHORT_LOCK_WAIT)
+        back_up("app", [replace(place, repository=str(each))], wait=repository.SHORT_LOCK_WAIT)
     for twin in twins:
         with max(twin.glob("data/*/*"), key=lambda each: each.stat().st_size).open("r+b") as pack:
             pack.write(bytes(1000))

@@ -216,6 +216,37 @@ def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
     site.holdfast("backup", "run", "-y", timeout_s=600)
 
 
+def test_a_sparse_file_holds_up_no_backup(site: LabCluster) -> None:
+    holes = "/var/lib/app/uploads/holes"
+    site.inside("a", *AS_APP, "truncate", "--size=15T", holes)
+    try:
+        site.holdfast("backup", "run", "-y", timeout_s=600)
+        assert "app/holes" in json.dumps(site.status())
+    finally:
+        site.inside("a", *AS_APP, "rm", holes)
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+    assert "app/holes" not in json.dumps(site.status())
+
+
+def test_a_first_restore_follows_no_link_that_another_host_makes(site: LabCluster) -> None:
+    """Host a is made to look like a new server whose first restore was cut off."""
+    shared, bait = "/srv/files/uploads/app", "/usr/local/lib/bait"
+    site.inside("a", "mkdir", bait)
+    site.inside("b", *AS_APP, "sh", "-ec", f"cd {shared}; mkdir y z; seq 99 | split -l1 - y/; seq 9 > z/planted")
+    site.holdfast("backup", "run", "-y", timeout_s=600)
+    site.inside("b", *AS_APP, "rm", "-r", f"{shared}/y", f"{shared}/z")
+    swap = f"cd {shared}; until ls | grep -qx z; do sleep 0.01; done; mv z swapped; ln -s {bait} z"
+    new = "mount -t tmpfs -o mode=700 new /var/lib/app; exec /usr/local/lib/holdfast/restic-files first app"
+    first = ("unshare", "--mount", "sh", "-ec", new)
+    site.inside("a", "sh", "-c", f"printf 'begun\\n{shared}' > /var/lib/restic/known/app")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(site.inside, "b", *AS_APP, "timeout", "120", "sh", "-c", swap, check=False, timeout_s=150)
+        site.inside("a", *first, check=False, timeout_s=300)
+    site.inside("a", *first, timeout_s=300)
+    assert site.inside("a", "ls", bait) == ""
+    assert site.inside("a", "cat", "/var/lib/restic/known/app").strip() == "here"
+
+
 def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_path: Path) -> None:
     upload(site, "newest", SECRET)
     (tmp_path / "moved").write_bytes(bytes(30_000_000))

@@ -26,7 +26,7 @@ def read_files(output: Output, saves: bool, storages: Sequence[str] = ()) -> Rea
         *filter(None, lacking),
     )
     newest = note.get("newest", {}).values()
-    facts = {"newest_backup": str(max(newest))} if newest else {}
+    facts = {"newest_backup": str(max(newest))} if newest and not note.get("slow") else {}
     facts |= {f"restored of {name}": str(at) for name, at in note.get("restored", {}).items()}
     if storages and answer.get("changed"):
         facts["state"] = "not sent yet" if lacking else "sent"
@@ -55,6 +55,12 @@ def _soon(answer: Mapping[str, Any], first: bool) -> Iterator[Warned]:
     if first:
         # Nobody waits for it: it may take hours.
         yield Code.NO_BACKUP_YET, "there is no backup of the files yet"
+    for name, begun in answer["note"].get("slow", {}).items():
+        what = f"the backup of the files of {name} that began at {status.minute(begun)} has not ended"
+        yield Code.BACKUP_OVERDUE, f"{what}; if they are not that large, look for sparse files among them"
+    for name, path in answer["note"].get("left_out", {}).items():
+        what = f"backups of {name} leave out sparse files that are larger than their disk"
+        yield Code.BACKUP_INCOMPLETE, f"{what}, such as {path[:200]!a}: delete them"
     for name, (files, most) in answer["note"].get("counts", {}).items():
         if most >= MANY_FILES and files < most * SHRUNK_SHARE:
             what = f"the newest backup of {name} has {files} files, one of this week had {most}"

@@ -23,15 +23,17 @@ import argparse
 import sys
 from pathlib import Path
 
-from holdfast.host import records
+from holdfast.host import locks, records
 from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .backups import LATE_S, back_up_all, list_backups, start_upkeep, stop_upkeep, upkeep, verify_if_due
+from .backups import list_backups, start_upkeep, stop_upkeep, verify_if_due
 from .cluster_state import upload_state
-from .progress import exclusive
+from .progress import exclusive, lock_of
 from .repair import repair
 from .restoring import first, restore
 from .room import serve
+from .rounds import LATE_S, back_up_all, upkeep
 from .settings import settings
 from .streams import download, list_streams, upload
 
@@ -81,20 +83,19 @@ def main(given: argparse.Namespace) -> None:
     elif given.verb == "restore":
         stop_upkeep()
         try:
-            with exclusive():
+            with locks.locked(lock_of(given.application), DATA_TIMEOUT_S), exclusive():
                 restore(given.application, given.target, given.missing)
         finally:
             start_upkeep()
-    else:
+    elif given.verb == "first":
         with exclusive():
-            if given.verb == "first":
-                first(given.application, given.empty)
-            elif given.verb == "upkeep":
-                sys.exit(bool(upkeep()))
-            elif failures := back_up_all(settings().places, 0 if given.shared else LATE_S):
-                print("; ".join(failures.values()))
-                start_upkeep()
-                sys.exit(len(failures) == len(settings().places))
+            first(given.application, given.empty)
+    elif given.verb == "upkeep":
+        sys.exit(not upkeep())
+    elif failures := back_up_all(settings().places, 0 if given.shared else LATE_S):
+        print("; ".join(failures.values()))
+        start_upkeep()
+        sys.exit(len(failures) == len(settings().places))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """Backups of applications' files: making, verifying and listing them."""
 
+import shutil
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -9,14 +10,11 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
-from holdfast.model.backup_schedule import HOUR_S, WEEK_S, is_due
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S, is_due
 
-from .progress import ROOT, is_known, progress, record
-from .repair import repair
+from .progress import ROOT
 from .repository import (
-    LONG_LOCK_WAIT,
     STANDING_IN,
-    LockedError,
     Snapshot,
     check_data,
     exists,
@@ -25,58 +23,91 @@ from .repository import (
     restic,
     snapshots,
 )
-from .retention import expire
-from .room import refusal
 from .settings import Application, Repository, settings
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
 # The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
-# After so long without a backup of a shared folder, the second host makes one.
-LATE_S = 1.5 * HOUR_S
 INODES = "inodes"
-# FOLDER… -- COMMAND…: else an application could have root save another one's files for it, by a link in their path.
+# FOLDER… -- COMMAND…
 FOLLOW_NO_LINK = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
 )
 
 
-def back_up(
-    names: Sequence[str], repositories: Sequence[Repository], *tags: str, wait: str, late_s: float | None = None
-) -> dict[str, str]:
-    """Back up the files of applications; return the failures, by repository.
+def back_up(name: str, repositories: Sequence[Repository], *tags: str, wait: str) -> dict[str, str]:
+    """Back up the files of an application; return the failures, by repository. ``wait``: for somebody else's lock."""
+    failures = prepare_all(repositories)
+    ready = [each for each in repositories if each.place not in failures]
+    return failures | {place: str(error) for place, error in back_up_to(name, ready, *tags, wait=wait).items()}
 
-    ``wait``: for somebody else's lock. ``late_s``: also shared folders whose own host has made no backup for so long.
-    """
+
+def prepare_all(repositories: Sequence[Repository]) -> dict[str, str]:
+    """Make repositories ready for backups; return the failures."""
     failures = dict[str, str]()
     for repository in repositories:
         try:
             prepare(repository)
         except Failed as error:
             failures[repository.place] = str(error)
-            continue
-        # An application that spoils its own backup spoils no other one.
-        for name in names:
-            own, host = settings().applications[name], settings().host
-            try:
-                back_up_one(own, host, repository, wait, (name, *tags))
-                if own.standby and late_s is not None:
-                    stand_in(name, repository, wait, late_s)
-            except Failed as error:
-                failures.setdefault(repository.place, str(error))
-                if isinstance(error, LockedError):
-                    break
+    return failures
+
+
+def back_up_to(
+    name: str, ready: Sequence[Repository], *tags: str, wait: str, late_s: float | None = None
+) -> dict[str, Failed]:
+    """Back up an application to repositories that are ready; return the failures.
+
+    ``late_s``: also shared folders whose own host has made no backup for so long.
+    """
+    own, failures = settings().applications[name], dict[str, Failed]()
+    for repository in ready:
+        try:
+            back_up_one(own, settings().host, repository, wait, (name, *tags))
+            if own.standby and late_s is not None:
+                stand_in(name, repository, wait, late_s)
+        except Failed as error:
+            failures[repository.place] = error
     return failures
 
 
 def back_up_one(own: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
     """Back up the folders that an application has by now. Raises Failed."""
     if there := [each for each in own.folders if Path(each).is_dir()]:
-        writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
-        by = ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
         tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
-        restic(repository, wait, "backup", "--quiet", "--host", host, "--tag", tagged, *there, by=by)
+        # The scan only serves a progress bar.
+        how = ("--quiet", "--no-scan", f"--exclude-larger-than={disk_bytes(there)}")
+        restic(repository, wait, "backup", *how, "--host", host, "--tag", tagged, *there, by=without_links(own))
+
+
+def disk_bytes(folders: Sequence[str]) -> int:
+    """Return the size of the folders' largest disk. A file that is larger is sparse, and may take days to read.
+
+    Raises Failed.
+    """
+    try:
+        return max(shutil.disk_usage(each).total for each in folders)
+    except OSError as error:
+        raise Failed(str(error)) from None
+
+
+def oversized(own: Application) -> str:
+    """Return one of the files that a backup leaves out for their size; "" if none is found."""
+    with suppress(Failed):
+        if there := [each for each in own.folders if Path(each).is_dir()]:
+            find = ("find", *there, "-type", "f", "-size", f"+{disk_bytes(there)}c", "-print0", "-quit")
+            return commands.run((*without_links(own), *find), DATA_TIMEOUT_S).stdout.removesuffix("\0")
+    return ""
+
+
+def without_links(own: Application) -> tuple[str, ...]:
+    """Return what runs a command so that it follows no link that an application can make.
+
+    Else the application could have root read or write anything, by a link in the place of one of its directories.
+    """
+    writable = [each for each in (f"/var/lib/{own.user}", *own.shared) if Path(each).is_dir()]
+    return ("unshare", "--mount", "sh", "-ec", FOLLOW_NO_LINK, "-", *writable, "--")
 
 
 def stand_in(name: str, repository: Repository, wait: str, late_s: float) -> None:
@@ -109,37 +140,6 @@ def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[
         name: (files, max(each.files for each in recent if each.application == name))
         for name, files in {each.application: each.files for each in recent}.items()
     }
-
-
-def back_up_all(repositories: Sequence[Repository], late_s: float = LATE_S) -> dict[str, str]:
-    """Back up all applications of this host, and record the outcome. Returns the failures, by repository."""
-    begun = time.time()
-    names = list(filter(is_known, settings().applications))
-    failures = back_up(names, repositories, wait=LONG_LOCK_WAIT, late_s=late_s)
-    made = {each.place: begun for each in repositories if each.place not in failures}
-    record(at=begun, newest=progress().newest | made, wrong=failures)
-    for listing in listings([each for each in repositories if each.place in made and settings().applications][:1]):
-        record(counts=counts(listing.snapshots, settings().host, time.time()))
-    return failures
-
-
-def upkeep() -> dict[str, str]:
-    """Make the hourly backups that are due, and apply the retention. Returns the failures. Raises Failed."""
-    repair()
-    known, every = progress(), settings().places
-    # One whose last backup has failed is due at once: else that failure would be forgotten.
-    newest = {place: at for place, at in known.newest.items() if place not in known.wrong}
-    for store in settings().stores:
-        # First: the backups of databases wait for this. Their own hosts report a store that does not answer.
-        with suppress(Failed):
-            if store.kept:
-                prepare(store)
-    failures = back_up_all([each for each in every if is_due(time.time(), newest.get(each.place, 0), HOUR_S)])
-    for repository in (*every, *settings().stores):
-        # One that is full gets room this way.
-        if repository.kept and (repository.place not in failures or refusal(repository)):
-            expire(repository)
-    return failures
 
 
 def stop_upkeep() -> None:

@@ -23,6 +23,7 @@ class Progress:
 
     By repository: when its ``newest`` backup began, what went ``wrong``, when it was ``thinned`` (pruned).
     By application: when its last restore saved the state to ``undo`` to, and when it was ``restored``.
+    Also when a ``slow`` backup began that has not ended, and a file that its last one has ``left_out``.
     ``unfinished``: the application whose restore was interrupted. ``counts``: see `backups.counts`.
     """
 
@@ -34,6 +35,8 @@ class Progress:
     restored: dict[str, float] = field(default_factory=dict)
     unfinished: str = ""
     counts: dict[str, tuple[int, int]] = field(default_factory=dict)
+    slow: dict[str, float] = field(default_factory=dict)
+    left_out: dict[str, str] = field(default_factory=dict)
 
 
 def progress() -> Progress:
@@ -63,6 +66,11 @@ def is_known(name: str) -> bool:
     return (KNOWN / name).exists() and not interrupted(name)
 
 
+def lock_of(name: str) -> Path:
+    """Return the lock of an application's files: a backup that has outlasted its turn holds only that one."""
+    return LOCK.with_name(f"lock-{name}")
+
+
 def exclusive() -> AbstractContextManager[object]:
-    """Wait until no other backup or restore of files runs on this host. Raises Busy."""
+    """Wait until no other round of backups, and no restore of files, runs on this host. Raises Busy."""
     return locks.locked(LOCK, DATA_TIMEOUT_S)

@@ -19,7 +19,7 @@ from holdfast.host.files import flush
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
 
-from .backups import back_up, start_upkeep
+from .backups import back_up, start_upkeep, without_links
 from .progress import ROOT, interrupted, mark, progress, record
 from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run
 from .settings import Application, Repository, settings
@@ -130,7 +130,7 @@ def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
     Raises Failed when none takes it, unless only ``missing`` files are restored: nothing is lost then.
     """
     every = settings().places
-    failures = back_up((name,), every, UNDO, wait=SHORT_LOCK_WAIT)
+    failures = back_up(name, every, UNDO, wait=SHORT_LOCK_WAIT)
     if len(failures) == len(every) and not missing:
         raise Failed(f"what is there now cannot be saved, so nothing was changed: {'; '.join(failures.values())}")
     found = (
@@ -159,16 +159,18 @@ def restore_folders(repository: Repository, backup: Snapshot, own: Application, 
     for folder in own.folders:
         if folder not in backup.paths:
             continue
-        what = (lock_option(repository), "restore", f"{backup.id}:{folder}")
+        # Holes took no room when they were backed up, and must not fill the disk now.
+        what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{folder}")
         if state.exists() and (owner := state.lstat()).st_uid:
             put_back(repository, what, Path(folder), how, owner)
             continue
-        # The application has never run here: nobody but root could write there so far.
+        # The application has never run here, but writes to a shared folder from other hosts. In place all the same:
+        # a new server may have no room for the whole folder beside it.
         Path(folder).mkdir(parents=True, exist_ok=True)
-        restic(repository, *what, "--quiet", "--target", folder, *how)
+        restic(repository, *what, "--quiet", "--target", folder, *how, by=without_links(own))
         # A new server may have given the user another number. Before its first start there is none:
         # systemd gives it the whole folder then.
-        commands.run(("chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_TIMEOUT_S)
+        commands.run((*without_links(own), "chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_TIMEOUT_S)
     # Before any record says that they are back.
     flush(*map(Path, own.folders))
 
