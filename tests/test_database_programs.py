@@ -110,11 +110,10 @@ def test_a_restore_is_accepted_once() -> None:
     assert not restore.is_accepted(Keys(keys), replace(BEGUN, before=5))
 
 
-def test_a_restore_without_former_data_elsewhere_is_not_rolled_back() -> None:
+def test_a_restore_without_former_data_is_not_rolled_back() -> None:
     dcs = Keys({"restore": BEGUN.as_text()})
-    for former in ("", "b"):
-        said = restore.roll_back(facts(name="b"), dcs, replace(BEGUN, former=former))
-        assert "no other member has the former data" in said
+    said = restore.roll_back(facts(name="b"), dcs, replace(BEGUN, former=""))
+    assert "no other member has the former data" in said
     assert dcs.keys == {"restore": BEGUN.as_text()}
 
 

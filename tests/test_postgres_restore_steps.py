@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.components.postgres.service import maintenance, partial_restore, restore, sessions, start
+from holdfast.components.postgres.service import former_data, maintenance, partial_restore, restore, sessions, start
 from holdfast.components.postgres.service.facts import Facts
-from holdfast.components.postgres.service.recovery import ENDED_TOO_EARLY, Recovery
+from holdfast.components.postgres.service.recovery import Recovery
+from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed, TimedOut
@@ -119,6 +120,53 @@ def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
     assert (dcs.keys, Path(own.data).exists()) == ({"leader": "a"}, False)
 
 
+ALONE = replace(NOTE, former="b", since="2026-12-18T14:03:00+00:00")
+
+
+def overwrite(own: Facts, _note: RestoreNote) -> None:
+    Path(own.data, "half").mkdir(parents=True)
+    raise Failed("zst error")
+
+
+def test_a_failed_recovery_leaves_the_only_server_its_data(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restore, "recover", overwrite)
+    with pytest.raises(Failed, match="zst error; the cluster is as it was before, led by b"):
+        restore.restore(own, Cluster({}), ALONE)
+    assert [each.name for each in Path(own.data).iterdir()] == ["base"]
+
+
+@pytest.mark.parametrize(("past", "left"), [([], "base"), ([NOTE], "base"), ([ALONE], "restored")])
+def test_after_a_crash_the_restored_data_counts_only_if_it_was_accepted(
+    own: Facts, past: list[RestoreNote], left: str
+) -> None:
+    data = Path(own.data)
+    former_data.set_aside(data, ALONE)
+    (data / "restored").mkdir(parents=True)
+    former_data.settle(data, Keys({"restores": json.dumps([each.as_data() for each in past])}))
+    assert ([each.name for each in data.iterdir()], former_data.kept(data)) == ([left], [])
+
+
+def test_without_room_the_only_data_is_overwritten_only_on_request(
+    own: Facts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(former_data, "require_room", fail)
+    monkeypatch.setattr(restore, "recover", overwrite)
+    with pytest.raises(Failed, match=r"no room.*--without-undo.*as it was before"):
+        restore.restore(own, Cluster({}), ALONE)
+    assert not Path(own.data, "half").exists()
+    with pytest.raises(Failed, match="zst error; no other member has the former data"):
+        restore.restore(own, Cluster({}), replace(ALONE, without_undo=True))
+
+
+def test_a_leader_whose_last_wal_is_not_archived_leads_again(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(commands, "systemctl", lambda *_: Path(own.held).touch() or commands.Result("systemctl", 0))
+    monkeypatch.setattr(restore, "recovery", fail)
+    with pytest.raises(Failed, match="add --without-undo; the cluster is as it was before"):
+        restore.hold(own, Cluster({}), ALONE)
+    restore.hold(own, Cluster({}), replace(ALONE, without_undo=True))
+    assert own.archived.read_text() == "no room"
+
+
 def test_all_others_stay_held_until_the_former_leader_is_back(own: Facts) -> None:
     dcs = Keys({})
     assert "does not lead yet" in restore.roll_back(own, dcs, NOTE)
@@ -166,12 +214,12 @@ def test_the_marker_of_strict_mode_stays_until_patroni_has_taken_the_change(own:
 
 # The recovery
 
-# Logs what the file "script" says, and gives up if that is fatal; NO_TARGET makes it forget the target.
+# Logs what the file "script" says, and gives up if that is fatal; a second replay has another target.
 POSTGRES = f"""#!{sys.executable}
 import pathlib, signal, sys
 data = pathlib.Path(sys.argv[2])
 if "-C" in sys.argv:
-    print("test -e fetches")
+    print("true")
     sys.exit()
 said = "" if "-crecovery_target_time=" in sys.argv else (data / "script").read_text()
 print(said, flush=True)
@@ -195,14 +243,14 @@ def recovery(folder: Path, log: str, archive: str = "true") -> Recovery:
 
 
 def test_a_recovery_says_where_it_stopped_and_shuts_down_cleanly(tmp_path: Path) -> None:
-    (tmp_path / "fetches").touch()
     log = f"{RESTORED}\nLOG:  recovery stopping before commit of transaction 7"
     assert recovery(tmp_path, log).run("latest") == "recovery stopping before commit of transaction 7"
     assert not (tmp_path / "ready").exists()
 
 
 def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    recovery(tmp_path, f"FATAL:  {ENDED_TOO_EARLY}").run("time", "2026-12-18")
+    log = f"starting point-in-time recovery to 2026-12-18\n{RESTORED}\nredo done at 0/5\nFATAL:  {ENDED_TOO_EARLY}"
+    recovery(tmp_path, log).run("time", "2026-12-18")
     assert "replaying all WAL" in capsys.readouterr().out
 
 
@@ -211,8 +259,8 @@ def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: p
     [
         ("", "echo no such backup >&2; exit 1", "cannot be restored: no such backup"),
         ("FATAL:  invalid checkpoint record", "true", "cannot be replayed: invalid checkpoint record"),
-        (RESTORED, "true", "some WAL may be missing"),
-        (f"{RESTORED}\nFATAL:  {ENDED_TOO_EARLY}", "true", "some WAL may be missing"),
+        (RESTORED, f"""echo '{{"segment": "{"F" * 24}"}}' > $2/{ARCHIVE_END}""", "has the WAL after segment"),
+        ('ERROR: timeout\nFATAL:  could not restore file "5" from archive', "true", r"deliver 5 \(timeout\)"),
     ],
 )
 def test_a_recovery_that_may_be_incomplete_fails(log: str, archive: str, words: str, tmp_path: Path) -> None:

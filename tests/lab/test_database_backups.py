@@ -223,6 +223,29 @@ def test_a_dropped_table_comes_back_alone_and_overwrites_nothing(database: Datab
     clients.assert_nothing_lost()
 
 
+@only("postgres", reason="`test_galera_backups.py` has the gaps in a binlog")
+def test_a_gap_fails_a_restore_until_any_repository_has_a_backup_behind_it(database: Database) -> None:
+    cluster, words = database.cluster, ("--latest", "--table", "gapped")
+    make_table(database, "gapped")
+    segment = database.sql("SELECT pg_walfile_name(pg_switch_wal())")
+    database.sql("DELETE FROM gapped WHERE id > 0")
+    cluster.holdfast("backup", "check")
+    folder = f"/var/lib/pgbackrest/archive/postgres/*/{segment[:16]}"
+    for host in "bc":
+        cluster.inside(host, "sh", "-c", f"mv {folder}/{segment}-* /root")
+    try:
+        failed = cluster.holdfast("restore", *words, "-y", expect=None, timeout_s=COMMAND_S)
+        assert failed.returncode
+        assert "has the WAL after segment" in failed.stdout + failed.stderr
+        # The first repository keeps its older backup.
+        cluster.inside("c", "/usr/local/lib/holdfast/pgbackrest-tool", "run", timeout_s=COMMAND_S)
+        restore(database, *words)
+    finally:
+        for host in "bc":
+            cluster.inside(host, "sh", "-c", f"mv /root/{segment}-* {folder}")
+    assert rows(database, "restored.gapped") == 1
+
+
 def test_a_copy_beside_the_database_has_a_dropped_table(database: Database, setup: Setup) -> None:
     def has_all_rows(said: str) -> bool:
         """Ask the copy, by the line that the command has printed."""

@@ -99,6 +99,22 @@ def database(request: pytest.FixtureRequest, engine: Engine) -> Iterator[Databas
         yield Database(cluster, engine, SETUPS[engine].database)
 
 
+def restore_alone(database: Database) -> None:
+    """A restore that fails leaves the only server its data, and one that succeeds leaves no second copy."""
+    cluster, newest = database.cluster, database.mark()
+    bundles, words = "/var/lib/pgbackrest/backup/postgres/*F/bundle", ("restore", "--latest", "-y")
+    cluster.inside("c", "sh", "-c", f"chmod 0 {bundles}")
+    failed = cluster.holdfast(*words, expect=None, timeout_s=APPLY_S)
+    cluster.inside("c", "sh", "-c", f"chmod 750 {bundles}")
+    assert "the cluster is as it was before" in failed.stdout + failed.stderr
+    cluster.ready()
+    assert database.marks() == {newest}
+    cluster.holdfast(*words, timeout_s=APPLY_S)
+    cluster.ready()
+    assert database.marks() == {newest}
+    assert not cluster.inside("c", "find", "/var/lib/postgresql", "-maxdepth", "2", "-name", "*.before-*")
+
+
 def test_one_server_becomes_three(database: Database, measured: Measured) -> None:
     """The new servers come first by name: whatever takes the first host for the one with the data loses them."""
     cluster, setup = database.cluster, SETUPS[database.engine]
@@ -106,6 +122,8 @@ def test_one_server_becomes_three(database: Database, measured: Measured) -> Non
     in_use_mb = int(cluster.inside("c", "sh", "-c", IN_USE_MB))
     measured("memory of all processes on the single server (MB)", in_use_mb)
     assert in_use_mb < MEMORY_MB
+    if database.engine is POSTGRES:
+        restore_alone(database)
     name_hosts(cluster, a=11, b=12, c=13)
     start_machines(cluster)
     assert len(cluster.lab.plan.machines) == 3

@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated
 
@@ -128,6 +129,8 @@ def _restore_data(
     refuse_unreachable(wanted, kept)
     readings = asyncio.run(cluster.observe(tuple(design.contexts)))
     targets = asyncio.run(cluster.search(engine, wanted, readings))
+    for doubt in doubts(targets[-1].at, kept):
+        say(doubt)
     if beside:
         _restore_beside(cluster, engine, shlex.join((*asked, "--beside")), targets[-1], readings, yes)
         return
@@ -143,6 +146,7 @@ def _restore_data(
     if is_led and not (without_undo or targets[0].begun):
         refuse_irreversible(kept)
     fits = release_steps(cluster, engine, targets[-1].at, keep_release)
+    targets = tuple(replace(each, without_undo=without_undo) for each in targets)
     target, operation = restoration(design, engine, shlex.join(asked), targets, readings, cluster.without, fits)
     if guarantees := design.components[engine].rules.guarantees:
         given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
@@ -228,6 +232,29 @@ def refuse_unreachable(wanted: str, places: list[Backups]) -> None:
         raise RunError("\n".join(f"{each.place} has no backup: {each.problem}" for each in places))
     if wanted not in (LATEST, UNDO, BEFORE_DROP) and datetime.fromisoformat(wanted) < min(oldest):
         raise RunError(f"the oldest backup is from {local_and_utc(min(oldest))}: nothing before it can be restored")
+
+
+def doubts(at: datetime | None, places: list[Backups]) -> list[str]:
+    """Say why a restore to a moment (None: the newest) may fail, or lack commits.
+
+    A gap is no reason to refuse: repositories may fill each other's, which only the replay shows.
+    """
+    found = [
+        f"{each.place} cannot be used, and may have newer data: {each.problem}" for each in places if not each.backups
+    ]
+    gaps = [_gap_begin(at, each) for each in places if each.oldest and (at is None or each.oldest <= at)]
+    if gaps and all(gaps):
+        until = local_and_utc(max(filter(None, gaps)))
+        way = f"choose {until} or earlier, or a time after the next backup"
+        found.append(f"every repository has a gap before the recovery target, so this will probably fail: {way}")
+    return found
+
+
+def _gap_begin(at: datetime | None, place: Backups) -> datetime | None:
+    """Return when the gap begins that a moment lies in; None if it lies in none."""
+    if place.is_cut and place.newest and (at is None or at > place.newest):
+        return place.newest
+    return next((begin for begin, end in place.gaps if at and begin < at < end), None)
 
 
 def refuse_irreversible(places: list[Backups]) -> None:

@@ -22,6 +22,7 @@ class RecoveryTarget:
 
     ``begun``: when a restore to it was begun. ``note``: what the engine has to remember of it.
     ``arguments``: how the engine's backup program is asked for it; none while a restore is being abandoned.
+    ``without_undo``: the restore goes on even if the present data cannot be kept.
     """
 
     at: datetime | None
@@ -29,6 +30,7 @@ class RecoveryTarget:
     begun: datetime | None
     note: str
     arguments: tuple[str, ...] = ()
+    without_undo: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,9 +58,9 @@ def restore(
 ) -> tuple[Task, ...]:
     """Stop every member, the leader last; restore one, which then leads; the others follow it.
 
-    It is not the former leader's host when there is another one: that keeps the former data until the end.
+    It is not the former leader's host when there is another one. Either way it keeps its data until the end.
     """
-    note = json.loads(moment.note)
+    note = json.loads(moment.note) | ({"without_undo": True} if moment.without_undo else {})
     hosts = [context.host.name for context in contexts]
     present = _present(contexts, readings)
     # A restore that was cut off before all had stopped may have left a new leader, on a new timeline.

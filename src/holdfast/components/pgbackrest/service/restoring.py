@@ -1,15 +1,24 @@
 """Restoring a data directory from the repositories."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
+from pathlib import Path
 
+from holdfast.host import records
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
-from .engine import DATABASES, PGBACKREST, Info, info, pgbackrest, repositories, settings, stanzas
+from .engine import DATABASES, PGBACKREST, Info, current_backups, info, pgbackrest, repositories, settings, stanzas
+from .listing import why_none
 
 # What a repository says that is well, but has no backup of a database: it does not know it, or has only its WAL.
 NO_BACKUP = (1, 2)
+# Left in the data directory: by it the database's own program tells a gap from the end of the WAL.
+ARCHIVE_END = "archive_end.json"
+# For one folder of WAL: SFTP asks for each of its files.
+LIST_TIMEOUT_S = 600
 
 
 def restore(
@@ -22,38 +31,118 @@ def restore(
     if bool(target) != (what in ("time", "xid", "lsn")):
         raise Failed(f"restore to {what} takes {'no' if target else 'a'} target")
     stanza = database or stanza_of(data)
+    answered, reasons = ask_repositories(stanza, [repository] if repository else repositories(DATABASES))
+    reasons += [f"{location_of(n)}: {why_none([each])}" for n, each in answered.items() if not each["db"]]
+    if not (backups := candidates(answered, what, target, timeline)):
+        raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
+    for reason in reasons:
+        print(f"restoring without a repository that may have newer data: {reason}")
+    # One that was away while the database was created anew has the WAL of another one.
+    system = system_of(answered[next(iter(backups))])
+    usable = {number: each for number, each in answered.items() if system_of(each) == system}
+    segment = max(newest_segment(stanza, number, each, timeline) for number, each in usable.items())
     # The end of the WAL is the engine's default, and needs no word on what to do there.
     recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
     recovery += [f"--target={target}"] if target else []
-    recovery += [f"--repo={repository}"] if repository else []
     recovery += [f"--target-timeline={timeline}"] if timeline else []
-    fetch = restore_command(data, stanza, [repository] if repository else statuses(stanza)[0])
-    recovery.append(f"--recovery-option=restore_command={fetch}")
-    words = (f"--pg1-path={data}", "--delta", "--log-level-console=info", *recovery, "restore")
-    said = pgbackrest(DATABASES, stanza, *words, timeout_s=DATA_TIMEOUT_S)
-    print("\n".join(line.partition("INFO: ")[2] for line in said.splitlines() if "restore backup set" in line))
+    recovery.append(f"--recovery-option=restore_command={restore_command(data, stanza, usable)}")
+    backup = restore_first(data, stanza, {n: each for n, each in backups.items() if n in usable}, recovery)
+    records.write(Path(data, ARCHIVE_END), {"segment": segment, "backup_s": restorable_from(backup)})
+
+
+def restore_first(data: str, stanza: str, backups: Mapping[int, Info], recovery: Sequence[str]) -> Info:
+    """Restore the first of these backups that can be, and return it. Raises Failed with the reasons of all."""
+    reasons = []
+    for number, backup in backups.items():
+        words = (f"--pg1-path={data}", "--delta", f"--repo={number}", f"--set={backup['label']}", *recovery)
+        which = f"backup {backup['label']} on {location_of(number)}"
+        try:
+            pgbackrest(DATABASES, stanza, *words, "restore", timeout_s=DATA_TIMEOUT_S)
+        except Failed as error:
+            reasons.append(f"{error} ({which})")
+        else:
+            print("\n".join((*reasons, f"restored {which}")))
+            return backup
+    raise Failed("; ".join(reasons))
+
+
+def candidates(answered: Mapping[int, Info], what: str, target: str, timeline: int | None) -> dict[int, Info]:
+    """Return each repository's last backup before a target, the newest first: that one needs the least WAL.
+
+    The engine would take the first repository's, however old.
+    """
+    found = [
+        (number, backup)
+        for number, each in answered.items()
+        for backup in [one for one in current_backups([each]) if precedes(one, what, target, timeline)][-1:]
+    ]
+    return dict(sorted(found, key=lambda pair: -restorable_from(pair[1])))
+
+
+def precedes(backup: Info, what: str, target: str, timeline: int | None) -> bool:
+    """Tell whether a backup had ended before a recovery target, as far as that can be known."""
+    if timeline and int(backup["archive"]["stop"][:8], 16) > timeline:
+        return False
+    if what == "time":
+        return restorable_from(backup) <= datetime.fromisoformat(target).timestamp()
+    return what != "lsn" or position(backup["lsn"]["stop"]) <= position(target)
+
+
+def restorable_from(backup: Info) -> float:
+    """Return the Unix time by which a backup had ended: the engine cuts off parts of a second."""
+    return float(backup["timestamp"]["stop"] + 1)
+
+
+def position(lsn: str) -> list[int]:
+    """Return what LSNs are compared by."""
+    return [int(half, 16) for half in lsn.split("/")]
+
+
+def system_of(answer: Info) -> int | None:
+    """Return the system identifier of the database that a repository takes WAL of; None if it knows none."""
+    return answer["db"][-1]["system-id"] if answer["db"] else None
+
+
+def newest_segment(stanza: str, number: int, answer: Info, timeline: int | None) -> str:
+    """Return a repository's newest segment on a timeline (None: the latest); "" if it has none. Raises Failed."""
+    archive = next((each for each in answer["archive"] if each["database"]["id"] == answer["db"][-1]["id"]), None)
+    if not archive or not archive["max"]:
+        return ""
+    if not timeline or int(archive["max"][:8], 16) == timeline:
+        return str(archive["max"])
+
+    def names(folder: str, pattern: str) -> list[str]:
+        words = (f"--repo={number}", f"--filter=^{pattern}", "repo-ls", f"archive/{stanza}/{folder}")
+        said = pgbackrest(DATABASES, stanza, *words, timeout_s=LIST_TIMEOUT_S)
+        return sorted(re.findall(f"^{pattern}", said, re.MULTILINE), reverse=True)
+
+    for folder in names(archive["id"], f"{timeline:08X}[0-9A-F]{{8}}$"):
+        if found := names(f"{archive['id']}/{folder}", "[0-9A-F]{24}-"):
+            return found[0].removesuffix("-")
+    return ""
 
 
 def restore_command(data: str, stanza: str, numbers: Iterable[int]) -> str:
     """Return the command line by which a server gets a WAL file, from the first repository that has it.
 
-    The engine's own asks all of them, and waits for a dead one half a minute, for each file again.
+    The engine's own asks all of them, and waits for a dead one half a minute, for each file again. It ends with 1 for
+    a file that is not there. Any other error is tried again, and then aborts the recovery by a status above 125: the
+    server would take a lower one for the end of the WAL.
     """
     get = f'{PGBACKREST} --config={DATABASES} --pg1-path={data} --stanza={stanza} --repo=$repo archive-get %f "%p"'
-    return f"for repo in {' '.join(map(str, numbers))}; do {get} && exit; done; exit 1"
+    ask = f"for repo in {' '.join(map(str, numbers))}; do {get} && exit; [ $? = 1 ] || failed=yes; done"
+    return f'for pause in 2 8 20 0; do failed=; {ask}; [ "$failed" ] || exit 1; sleep $pause; done; exit 200'
 
 
-def statuses(stanza: str) -> tuple[dict[int, Info], list[str]]:
+def ask_repositories(stanza: str, numbers: Sequence[int]) -> tuple[dict[int, Info], list[str]]:
     """Return what each repository that answers says of a database, by its number, and why the others do not."""
 
     def ask(number: int) -> Info | str:
         try:
-            status: Info = info(DATABASES, stanza, number)[0]["status"]
+            return info(DATABASES, stanza, number)[0]
         except Failed as error:
             return f"{location_of(number)}: {error}"
-        return status
 
-    numbers = repositories(DATABASES)
     with ThreadPoolExecutor(len(numbers)) as pool:
         answers = dict(zip(numbers, pool.map(ask, numbers), strict=True))
     answered = {number: each for number, each in answers.items() if not isinstance(each, str)}
@@ -65,7 +154,8 @@ def is_backed_up(data: str) -> bool:
 
     Raises Failed when none has, but some did not answer: they may have the only one.
     """
-    answered, reasons = statuses(stanza_of(data))
+    found, reasons = ask_repositories(stanza_of(data), repositories(DATABASES))
+    answered = {number: each["status"] for number, each in found.items()}
     if any(each["code"] == 0 for each in answered.values()):
         return True
     reasons += [

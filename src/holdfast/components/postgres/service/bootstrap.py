@@ -49,9 +49,10 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     if has_backup:
         print("this database has backups: restoring its latest state", flush=True)
         write_note(facts, restored_to="")
-        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest")
+        # Nothing better is left than what comes before a gap, and nobody may be there to choose.
+        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest", up_to_gap=True)
         print(reached)
-        write_note(facts, restored_to=reached.rpartition("at log time ")[2] or "the end of the newest backup")
+        write_note(facts, restored_to=reached.rpartition("at log time ")[2])
     else:
         run(f"{facts.programs}/initdb", "-D", data, "--username=postgres", *options, timeout_s=TIMEOUT_S).checked()
         Path(facts.bootstrap_note).unlink(missing_ok=True)

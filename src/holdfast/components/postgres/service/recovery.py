@@ -15,12 +15,14 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within
 
 from .postmaster import why_it_ended
+from .replay import ENDED_TOO_EARLY, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
 from .sessions import SUPERUSER, as_postgres, environment_of, psql, run
 
-ENDED_TOO_EARLY = "recovery ended before configured recovery target was reached"
-NO_TARGET = dict.fromkeys(("recovery_target_time", "recovery_target_xid", "recovery_target_lsn"), "")
 # For a server that recovers on its own. With hot_standby, a parameter that was higher in the past would pause it.
-UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off"}
+# Times are read from its log.
+UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", "log_timezone": "UTC"}
+# The new timeline waits in pg_wal until the recovery has proved good: a later one would follow it in the archive.
+UNARCHIVED = {"archive_command": ""}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")
 NO_PRIMARY = ("standby.signal", "recovery.signal", "backup_label")
 SHUT_DOWN = re.compile(r"^Database cluster state: +shut down$", re.MULTILINE)
@@ -43,31 +45,42 @@ class Recovery:
     private: Path
     archive: str
 
-    def run(self, *target: str) -> str:
+    def run(self, *target: str, up_to_gap: bool = False) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.
 
-        ``target``: as the archive's program takes it. Returns what the server logged about the last transaction that
-        it replayed. Raises Failed.
+        ``target``: as the archive's program takes it. ``up_to_gap``: missing WAL ends the replay, and is no failure.
+        Returns what the server logged about the last transaction that it replayed. Raises Failed.
         """
         done = commands.run((self.archive, "restore", self.data, *target), FOREVER)
         if not done.ok:
             raise Failed(f"the backup cannot be restored: {(done.stderr or done.stdout).strip()}")
-        recovered = self._replay()
-        if not recovered and ENDED_TOO_EARLY in self._log():
-            print("nothing was written after the recovery target: replaying all WAL")
-            recovered = self._replay(**NO_TARGET, recovery_target="")
+        print(done.stdout.strip(), flush=True)
+        end = take_archive_end(self.data)
+        recovered, log = self._replay(), self._log()
+        if not recovered and ENDED_TOO_EARLY not in log:
+            raise Failed(f"the WAL cannot be replayed: {why_it_failed(log)}")
+        if (gap := missing_wal(log, end)) and not up_to_gap:
+            raise Failed(gap)
         if not recovered:
-            raise Failed(f"the WAL cannot be replayed: {why_it_ended(self._log())}")
+            print("nothing was written after the recovery target: replaying all WAL")
+            if not self._replay(**stop_at_last_record(log)):
+                raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
         self._fetch_histories()
-        return "; ".join(REACHED.findall(self._log()))
+        try:
+            self.archive_wal()
+        except Failed as error:
+            # The data is good, and its server goes on trying.
+            print(error)
+        reached = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
+        return reached + (", where the archive has a gap" if gap else "")
 
     def archive_wal(self) -> None:
-        """Have a stopped primary archive the WAL that a crash has left behind. Raises Failed."""
+        """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises Failed."""
         if any((self.data / name).exists() for name in NO_PRIMARY) or not (self.data / "global/pg_control").exists():
             return
         control = run(f"{self.programs}/pg_controldata", self.data, env={"LC_ALL": "C"}).checked()
         if not SHUT_DOWN.search(control) or any(self.data.glob("pg_wal/archive_status/*.ready")):
-            print("the server was not shut down cleanly: starting it once more, to archive its last WAL")
+            print("starting the server once more, to archive its last WAL")
             with self._server() as is_up:
                 if not is_up:
                     raise Failed(f"crash recovery has failed: {why_it_ended(self._log())}")
@@ -76,7 +89,7 @@ class Recovery:
 
     def _replay(self, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server gave up."""
-        with self._server(**settings) as is_up:
+        with self._server(**UNARCHIVED, **settings) as is_up:
             if is_up:
                 self._open_databases()
         return is_up
@@ -103,18 +116,9 @@ class Recovery:
                 # A fast shutdown: it ends when its checkpoint is written and its WAL is archived.
                 process.send_signal(signal.SIGINT)
                 process.wait()
-        self._check_archive()
 
     def _is_ready(self) -> bool:
         return run(f"{self.programs}/pg_isready", "-q", "-h", self.private, "-p", PORT).ok
-
-    def _check_archive(self) -> None:
-        """Fetch the last segment once more: PostgreSQL takes an archive that fails for the end of the WAL."""
-        fetched = re.findall('restored log file "([0-9A-F]{24})" from archive', self._log())
-        again = self.data / "pg_wal" / "again"
-        if fetched and not self._fetch(fetched[-1], again):
-            raise Failed("the archive has stopped answering, so some WAL may be missing")
-        again.unlink(missing_ok=True)
 
     def _fetch_histories(self) -> None:
         """Fetch the history files of all timelines: a replica asks its leader for each, even for abandoned ones."""
@@ -125,11 +129,11 @@ class Recovery:
             if not (folder / name).exists():
                 self._fetch(name, folder / name)
 
-    def _fetch(self, name: str, path: Path) -> bool:
-        """Fetch a file by the server's restore_command; return whether that succeeded."""
+    def _fetch(self, name: str, path: Path) -> None:
+        """Fetch a file by the server's restore_command, if the archive has it."""
         command = run(f"{self.programs}/postgres", "-D", self.data, "-C", "restore_command").checked().strip()
         argv = as_postgres("sh", "-c", command.replace("%f", name).replace("%p", str(path)))
-        return commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data).ok
+        commands.run(argv, FETCH_TIMEOUT_S, stdout=None, stderr=None, cwd=self.data)
 
     def _open_databases(self) -> None:
         """Open every database, and read its list of tables."""

@@ -23,7 +23,7 @@ from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within, wait_until
 
-from . import roles
+from . import former_data, roles
 from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
 from .facts import Facts, read_facts
 from .maintenance import leave_strict_mode
@@ -76,8 +76,13 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     # Patroni leaves it running while failover is paused.
     stop_server(facts)
     try:
-        recovery(facts).archive_wal()
+        # Else it was archived before it was set aside, and what is in its place is half restored.
+        if not former_data.kept(Path(facts.data)):
+            recovery(facts).archive_wal()
     except Failed as error:
+        if facts.name == note.former and not note.without_undo:
+            why = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
+            raise Failed(f"{why}; {roll_back(facts, dcs, note)}") from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
         files.replace(facts.archived, str(error))
@@ -111,6 +116,7 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         dcs.change({RESTORE: note.as_text()})
         refuse_running_leader(dcs)
         try:
+            note = keep_former_data(facts, dcs, note)
             recover(facts, note)
         except (Failed, OSError) as error:
             raise Failed(f"{error}; {roll_back(facts, dcs, note)}") from error
@@ -134,6 +140,24 @@ def refuse_running_leader(dcs: Dcs) -> None:
 def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
     """Tell whether the cluster has accepted the data of this very restore: later writes must not be lost."""
     return any((each.to, each.before) == (note.to, note.before) for each in dcs.past_restores())
+
+
+def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
+    """Set this member's data aside if it is the former leader's; return the note as it is then. Raises Failed."""
+    if note.former != facts.name:
+        return note
+    stop_server(facts)
+    # An interrupted restore begins again.
+    former_data.settle(Path(facts.data), dcs)
+    try:
+        former_data.set_aside(Path(facts.data), note)
+    except (Failed, OSError) as error:
+        if not note.without_undo:
+            way = "--without-undo overwrites it, and it is lost if the restore fails"
+            raise Failed(f"the present data cannot be kept meanwhile ({error}): {way}") from error
+        note = replace(note, former="")
+        dcs.change({RESTORE: note.as_text()})
+    return note
 
 
 def recover(facts: Facts, note: RestoreNote) -> None:
@@ -198,9 +222,13 @@ def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
 
 def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
-    if not note.former or note.former == note.host:
+    if not note.former:
         return "no other member has the former data: restore to another time, or to the latest state"
-    if facts.name == note.host:
+    if facts.name == note.former and former_data.kept(Path(facts.data)):
+        stop_server(facts)
+        # Its start would do that too, but not on a disk that the restore has filled.
+        former_data.settle(Path(facts.data), dcs)
+    elif facts.name == note.host != note.former:
         # It is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)

@@ -14,7 +14,7 @@ class RestoreNote:
     as the archive's program takes it. ``at``: its time. ``what``: the drop, if any. ``since``: when it was found.
 
     `operations.py` adds ``host``: where the data is restored, ``former``: the leader until then ("" for none), and
-    ``before``: its timeline.
+    ``before``: its timeline. ``without_undo``: the operator does without the present data, if it cannot be kept.
 
     `restore.py` sets ``leads``: the member that has the right data and must start first, and ``until``: when the
     timeline ``before`` was abandoned. ``given_up``: the operator cancels this restore. Times are in ISO 8601.
@@ -29,6 +29,7 @@ class RestoreNote:
     host: str | None = None
     former: str | None = None
     before: int | None = None
+    without_undo: bool | None = None
     leads: str = ""
     until: str | None = None
     given_up: bool | None = None

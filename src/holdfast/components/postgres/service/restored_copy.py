@@ -9,11 +9,9 @@ postgres-copy give FOLDER "" TABLE               the same, from the only databas
 
 import os
 import pwd
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,8 +20,9 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
 from .partial_restore import only_one_with, restore_database, restore_table
-from .postmaster import remove_stale_pid_file, why_it_ended
-from .recovery import ENDED_TOO_EARLY, NO_TARGET, UNREACHABLE
+from .postmaster import remove_stale_pid_file
+from .recovery import UNREACHABLE
+from .replay import ENDED_TOO_EARLY, last_commit, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
 from .sessions import binaries, connection, owner_of, run, sql, tool
 
 RUNTIME = Path("/run/postgresql")
@@ -36,7 +35,6 @@ ISOLATED = {
     "primary_conninfo": "",
     "logging_collector": "off",
     "log_destination": "stderr",
-    "log_timezone": "UTC",
     "ssl": "off",
 }
 # A little of the memory, and no waiting for the disk: what is lost in a power cut is restored again.
@@ -45,7 +43,6 @@ SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20",
 HBA_FOR_PEOPLE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident otherwise: only this program connects, as any role.
 HBA_PRIVATE, IDENT = "local all all peer map=anybody\n", "anybody postgres all\n"
-LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
 STOP_TIMEOUT_S = 300
 FALSE = ("", "0", "f")
 # Runs the user's queries where the owner cannot.
@@ -114,11 +111,16 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
     ident_file.write_text(IDENT)
     paths = {"unix_socket_directories": str(folder), "hba_file": str(hba_file), "ident_file": str(ident_file)}
     settings = ISOLATED | SMALL | paths
-    if comes_up(data, settings, log):
-        return
-    # If the WAL ends before the recovery target, the copy ends where the WAL does.
-    if ENDED_TOO_EARLY not in log.read_text(errors="replace") or not comes_up(data, settings | NO_TARGET, log):
-        raise Failed(f"the restored copy does not start: {why_it_ended(log.read_text(errors='replace'))}")
+    end = take_archive_end(data)
+    is_up, said = comes_up(data, settings, log), log.read_text(errors="replace")
+    if not is_up and ENDED_TOO_EARLY not in said:
+        raise Failed(f"the restored copy does not start: {why_it_failed(said)}")
+    if gap := missing_wal(said, end):
+        stop(data)
+        raise Failed(gap)
+    # Nothing was written after the recovery target.
+    if not is_up and not comes_up(data, settings | stop_at_last_record(said), log):
+        raise Failed(f"the restored copy does not start: {why_it_failed(log.read_text(errors='replace'))}")
 
 
 def comes_up(data: Path, settings: dict[str, str], log: Path) -> bool:
@@ -178,12 +180,6 @@ def read_tables(data: Path, database: str) -> int:
     """Read every row of a database, as a dump does; return how many tables it has."""
     tool(data, "pg_dump", *connection(data), "-d", database, "-f", "/dev/null")
     return int(sql(data, database, "SELECT count(*) FROM pg_stat_user_tables"))
-
-
-def last_commit(log: str) -> float:
-    """Return the Unix time of the last commit that was replayed, from the server's log; 0 for none."""
-    found = LAST_COMMIT.findall(log)
-    return datetime.fromisoformat(found[-1]).timestamp() if found else 0.0
 
 
 # The partial restore

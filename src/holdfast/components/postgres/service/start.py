@@ -4,7 +4,8 @@
    refuse to start.
 2. Disables a data directory whose rewind was interrupted. It might start with wrong pages; now it is rebuilt.
 3. Writes VARIABLE=hosts with a dcs member first that answers, because a starting Patroni asks only the first one.
-4. Waits during a restore, so that no member starts with the data that is being replaced.
+4. Waits during a restore, so that no member starts with the data that is being replaced. Then removes the data
+   that the restore has set aside, or puts it back.
 5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
 6. Right after the first, waits while the disk is full: a rewind would fail, and Patroni would delete the data.
 """
@@ -23,6 +24,7 @@ from holdfast.host import disks, files, peers
 from holdfast.host.dcs import DcsError
 from holdfast.host.waiting import holds_within, polls
 
+from . import former_data
 from .dcs import INITIALIZE, RESTORE, Dcs
 from .facts import Facts, read_facts
 from .postmaster import remove_stale_pid_file
@@ -122,6 +124,7 @@ def main(path: str, variable: str, *endpoints: str) -> None:
     order = [first, *(each for each in endpoints if each != first)]
     dcs = Dcs(replace(facts, dcs=order))
     hold(facts, dcs, until)
+    former_data.settle(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     Path(facts.run, "environment").write_text(f"{variable}={','.join(order)}\n")
 

@@ -1,0 +1,97 @@
+"""Which backup a restore of PostgreSQL takes, and that it never takes missing WAL for the end of the data."""
+
+import subprocess
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+
+from holdfast.cli.restore import doubts
+from holdfast.components.pgbackrest.service import restoring
+from holdfast.components.postgres.service import replay
+from holdfast.components.postgres.service.replay import ArchiveEnd, missing_wal, stop_at_last_record
+from holdfast.model.backup import Backup, Backups
+
+NINTH, TENTH = "000000010000000000000009", "00000001000000000000000A"
+REPLAYED = f"""\
+LOG:  restored log file "{NINTH}" from archive
+LOG:  redo done at 0/1200108 system usage: CPU: user: 0.00 s, system: 0.00 s, elapsed: 3.10 s
+LOG:  last completed transaction was at log time 2026-12-18 14:00:00.94959+00
+"""
+ENDED = f"{REPLAYED}FATAL:  {replay.ENDED_TOO_EARLY}"
+TO = "LOG:  starting point-in-time recovery to "
+
+
+@pytest.mark.parametrize(
+    ("log", "newest", "is_complete"),
+    [
+        (REPLAYED, NINTH, True),
+        (REPLAYED, TENTH, False),
+        (REPLAYED, "000000020000000000000009", False),
+        (f"{REPLAYED}LOG:  recovery stopping before commit of transaction 7", TENTH, True),
+        (f"{TO}2026-12-18 14:03:00+00\n{ENDED}", NINTH, True),
+        (f"{TO}2026-12-18 14:03:00+00\n{ENDED}", TENTH, False),
+        (f"{TO}2026-12-18 14:00:00.94959+00\n{ENDED}", TENTH, True),
+        (f'{TO}WAL location (LSN) "0/1400028"\n{ENDED}', NINTH, False),
+    ],
+)
+def test_a_gap_is_not_the_end_of_the_wal(log: str, newest: str, is_complete: bool) -> None:
+    said = missing_wal(log, ArchiveEnd(newest))
+    assert not said if is_complete else "--to '2026-12-18 14:00:00.949590+00:00'" in said
+
+
+def test_a_second_replay_ends_where_the_first_did() -> None:
+    assert stop_at_last_record(ENDED)["recovery_target_lsn"] == "0/1200108"
+
+
+def test_both_programs_mean_the_same_file() -> None:
+    assert restoring.ARCHIVE_END == replay.ARCHIVE_END
+
+
+@pytest.mark.parametrize(("codes", "status"), [("1 1", 1), ("49 0", 0), ("49 1", 200), ("1 49", 200)])
+def test_an_error_of_a_repository_aborts_a_recovery(codes: str, status: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each repository's number is its exit status here."""
+    monkeypatch.setattr(restoring, "PGBACKREST", "get")
+    line = restoring.restore_command("/data", "postgres", map(int, codes.split()))
+    script = f"get() {{ return $repo; }}; sleep() {{ :; }}; {line}"
+    assert subprocess.run(("sh", "-c", script), check=False).returncode == status
+
+
+def repository(*ends_s: int) -> dict[str, Any]:
+    backups = [
+        {
+            "label": end_s,
+            "database": {"id": 1},
+            "timestamp": {"stop": end_s},
+            "lsn": {"stop": f"0/{end_s:X}"},
+            "archive": {"stop": f"{end_s // 10:08X}{0:016}"},
+        }
+        for end_s in ends_s
+    ]
+    return {"db": [{"id": 1}], "backup": backups}
+
+
+@pytest.mark.parametrize(
+    ("target", "order"),
+    [
+        (("latest", "", None), [(2, 40), (1, 10)]),
+        (("latest", "", 2), [(2, 20), (1, 10)]),
+        (("time", "1970-01-01 00:00:40.5+00", None), [(2, 20), (1, 10)]),
+        (("lsn", "0/F", None), [(1, 10)]),
+    ],
+)
+def test_the_newest_backup_before_the_target_comes_first(target: Any, order: list[tuple[int, int]]) -> None:
+    found = restoring.candidates({1: repository(10), 2: repository(20, 40), 3: repository()}, *target)
+    assert [(number, each["label"]) for number, each in found.items()] == order
+
+
+def test_the_operator_is_told_of_gaps_and_dead_repositories() -> None:
+    hours = [datetime(2026, 12, 18, tzinfo=UTC) + timedelta(hours=each) for each in range(5)]
+    made = (Backup("x", "full", hours[0], hours[0], 1, 1),)
+    holed = Backups("database", "b", made, hours[4], ((hours[1], hours[3]),))
+    cut = Backups("database", "c", made, hours[1], is_cut=True)
+    assert "every repository has a gap" in doubts(hours[2], [holed, cut])[0]
+    assert "every repository has a gap" in doubts(None, [cut])[0]
+    assert not doubts(hours[1], [holed, cut])
+    assert not doubts(None, [holed, cut])
+    assert "s3 cannot be used" in doubts(None, [holed, Backups("database", "s3", problem="no answer")])[0]
