@@ -159,7 +159,11 @@ def test_without_room_the_only_data_is_overwritten_only_on_request(
 
 
 def test_a_leader_whose_last_wal_is_not_archived_leads_again(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(commands, "systemctl", lambda *_: Path(own.held).touch() or commands.Result("systemctl", 0))
+    def stop_and_hold(*_: str) -> commands.Result:
+        Path(own.held).touch()
+        return commands.Result("systemctl", 0)
+
+    monkeypatch.setattr(commands, "systemctl", stop_and_hold)
     monkeypatch.setattr(restore, "recovery", fail)
     with pytest.raises(Failed, match="add --without-undo; the cluster is as it was before"):
         restore.hold(own, Cluster({}), ALONE)
