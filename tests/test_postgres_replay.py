@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.cli.restore import doubts
 from holdfast.components.pgbackrest.service import restoring
-from holdfast.components.postgres.service import replay
+from holdfast.components.postgres.service import recovery, replay, restored_copy
 from holdfast.components.postgres.service.replay import ArchiveEnd, missing_wal, stop_at_last_record
 from holdfast.model.backup import Backup, Backups
 
@@ -42,6 +42,12 @@ def test_a_gap_is_not_the_end_of_the_wal(log: str, newest: str, is_complete: boo
 
 def test_a_second_replay_ends_where_the_first_did() -> None:
     assert stop_at_last_record(ENDED)["recovery_target_lsn"] == "0/1200108"
+
+
+@pytest.mark.parametrize("settings", [recovery.UNREACHABLE, restored_copy.ISOLATED])
+def test_no_parameter_of_the_user_hides_the_log_of_a_replay(settings: dict[str, str]) -> None:
+    names = ("logging_collector", "log_destination", "log_min_messages", "log_error_verbosity", "lc_messages")
+    assert [settings.get(name) for name in names] == ["off", "stderr", "warning", "default", "C"]
 
 
 def test_both_programs_mean_the_same_file() -> None:

@@ -18,9 +18,17 @@ from .postmaster import why_it_ended
 from .replay import ENDED_TOO_EARLY, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
 from .sessions import SUPERUSER, as_postgres, environment_of, psql, run
 
+# A replay is judged by its log, whatever the user's parameters in the backup say about logging.
+PLAIN_LOG = {
+    "logging_collector": "off",
+    "log_destination": "stderr",
+    "log_min_messages": "warning",
+    "log_error_verbosity": "default",
+    "log_timezone": "UTC",
+    "lc_messages": "C",
+}
 # For a server that recovers on its own. With hot_standby, a parameter that was higher in the past would pause it.
-# Times are read from its log.
-UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", "log_timezone": "UTC"}
+UNREACHABLE = {"listen_addresses": "", "synchronous_standby_names": "", "hot_standby": "off", **PLAIN_LOG}
 # The new timeline waits in pg_wal until the recovery has proved good: a later one would follow it in the archive.
 UNARCHIVED = {"archive_command": ""}
 REACHED = re.compile(r"LOG:  (recovery stopping .*|last completed transaction .*)")

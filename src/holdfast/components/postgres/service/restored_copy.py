@@ -33,8 +33,6 @@ ISOLATED = {
     "archive_mode": "off",
     "archive_command": "/bin/false",
     "primary_conninfo": "",
-    "logging_collector": "off",
-    "log_destination": "stderr",
     "ssl": "off",
 }
 # A little of the memory, and no waiting for the disk: what is lost in a power cut is restored again.
