@@ -127,7 +127,10 @@ def test_schema_changes_that_fail_everywhere_cost_no_member(site: LabCluster) ->
         assert sql(site, "INSERT INTO orders VALUES ()") == "", statement
     lenient = "SET sql_mode = '', wsrep_OSU_method = RSU, innodb_strict_mode = OFF"
     assert sql(site, f"{lenient}; CREATE TABLE everywhere (id INT PRIMARY KEY) ROW_FORMAT=FIXED") == ""
-    counted = "SET wsrep_sync_wait = 1; SELECT count(*) FROM everywhere"
+    assert sql(site, "ALTER TABLE everywhere ADD SYSTEM VERSIONING") == ""
+    assert sql(site, "SET system_versioning_alter_history = KEEP; ALTER TABLE everywhere ADD n INT") == ""
+    assert sql(site, "ALTER TABLE everywhere DROP SYSTEM VERSIONING") == ""
+    counted = "SET wsrep_sync_wait = 1; SELECT count(n) FROM everywhere"
     assert [as_root(site, host, counted) for host in site.hosts] == ["0"] * 3
     assert [site.inside(host, "cat", PID_FILE.as_posix()) for host in site.hosts] == before
 

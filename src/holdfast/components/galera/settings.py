@@ -18,8 +18,9 @@ DEFAULTS: Mapping[str, str] = {
     "max_allowed_packet": "67108864",
     # Without a key, the other members read the whole table for each row that changes, and all writes wait for that.
     "innodb_force_primary_key": "ON",
-    # Other members run a schema change with this value. If they were stricter than its session, they would refuse it.
+    # Other members run a schema change with these two. If they were stricter than its session, they would refuse it.
     "innodb_strict_mode": "OFF",
+    "system_versioning_alter_history": "KEEP",
     # Temporary tables are not replicated, and need no key.
     "default_tmp_storage_engine": "Aria",
     # Clients that leave without a word are no news.
