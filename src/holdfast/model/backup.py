@@ -90,7 +90,8 @@ class Inventory:
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Backups, ...]]
-    timeout_s: float = 30.0
+    # For the full archive of a distant repository. The program itself gives up on a dead one much sooner.
+    timeout_s: float = 600.0
 
 
 @dataclass(frozen=True, slots=True)

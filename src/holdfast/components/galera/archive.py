@@ -66,7 +66,7 @@ def seed_parts(context: Context) -> Iterable[Part]:
 def inventory(context: Context, thorough: bool) -> Inventory:
     """Ask a member what all repositories have."""
     read = partial(read_inventory, context.member.component)
-    return Inventory(tool("archive", "list", *(("--try",) if thorough else ())), read, timeout_s=60.0)
+    return Inventory(tool("archive", "list", *(("--try",) if thorough else ())), read)
 
 
 def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:

@@ -11,15 +11,13 @@ from holdfast.model.probes import Output
 from holdfast.model.storage import repositories
 
 KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
-# For the full archive of a distant repository. The program itself gives up on a dead one much sooner.
-LIST_TIMEOUT_S = 600.0
 
 
 def inventory(context: Context, thorough: bool) -> Inventory:
     """Ask a member for all repositories that it reaches."""
     places = {each.number: each.place for each in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *(("--try",) if thorough else ()))
-    return Inventory(argv, lambda output: read_inventory(output, places), LIST_TIMEOUT_S)
+    return Inventory(argv, lambda output: read_inventory(output, places))
 
 
 def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:

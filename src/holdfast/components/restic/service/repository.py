@@ -205,11 +205,31 @@ def prepare(repository: Repository) -> None:
 def snapshots(repository: Repository) -> list[Snapshot]:
     """Return the snapshots in a repository, oldest first. Raises Failed when it does not answer."""
     try:
-        found = json.loads(restic(repository, "snapshots", "--json", "--no-lock", timeout_s=QUERY_TIMEOUT_S)) or []
+        found = json.loads(snapshots_json(repository)) or []
     except NoRepositoryError:
         return []
     ours = (snapshot_of(each) for each in found if each.get("tags") and each.get("summary"))
     return sorted(ours, key=lambda each: each.begun)
+
+
+def snapshots_json(repository: Repository) -> str:
+    """Return restic's list of snapshots, however long it takes while they keep arriving. Raises Failed.
+
+    Each one that is not in the cache takes several round trips, and a binlog makes two a minute. A longer timeout
+    would let one repository that hangs hold up the archiving to all others.
+    """
+    while True:
+        before = cached_snapshots()
+        try:
+            return restic(repository, "snapshots", "--json", "--no-lock", timeout_s=QUERY_TIMEOUT_S)
+        except TimedOut:
+            if cached_snapshots() <= before:
+                raise
+
+
+def cached_snapshots() -> set[Path]:
+    """Return the snapshots that this host has read completely, of all repositories."""
+    return {each for each in Path(CACHE).glob("*/snapshots/*/*") if re.fullmatch("[0-9a-f]{64}", each.name)}
 
 
 def snapshot_of(found: dict[str, Any]) -> Snapshot:
