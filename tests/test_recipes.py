@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import subprocess
 from hashlib import sha256
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from holdfast.model.probes import Output
 from holdfast.model.recipe import MEANWHILE, Recipe, contents, places, release_name
 from holdfast.runner.builds import Build, build
 from holdfast.runner.errors import RunError
+from holdfast.runner.onhost import build as onhost_build
 from holdfast.runner.onhost.build import GIVEN
 from holdfast.runner.onhost.pieces import PIECES
 from holdfast.runner.releases import Releases, packed
@@ -182,6 +184,20 @@ def test_what_a_build_prints_shows_no_secret(tmp_path: Path) -> None:
     asyncio.run(build("a", wire, what, Releases(tmp_path), told.append))
     assert "a: token" in repr(told)
     assert "s3cret" not in repr(told)
+
+
+def test_a_long_line_of_a_build_shows_no_part_of_a_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    token, events, told = "s3cret" * 30, list[object](), list[object]()
+    monkeypatch.setattr(onhost_build, "SAID_S", -1)
+    monkeypatch.setattr(onhost_build, "say", lambda **event: events.append(event))
+    with subprocess.Popen(("echo", token, "x" * 200), stdout=subprocess.PIPE) as process:
+        onhost_build.tell_last_lines(process)
+    lines = "".join(json.dumps(each) + "\n" for each in (*events, {"event": "answer", "answer": {}}))
+    what = Build(release_name("a" * 64, "b" * 64), Recipe("/opt/x"), (), {"TOKEN": token})
+    asyncio.run(build("a", FakeWire("a", lambda *_: Output(0, lines)), what, Releases(tmp_path), told.append))
+    assert "s3cret" not in repr(told)
+    assert "x" * 50 in repr(told)
+    assert "x" * 150 not in repr(told)
 
 
 def archive(folder: Path, name: str, text: str) -> bytes:

@@ -67,7 +67,8 @@ async def build(host: str, wire: Wire, what: Build, releases: Releases, tell: Te
                         files[part] = stack.enter_context(releases.receiving(digests.get(part, part)))
                     files[part].write(base64.b64decode(event["data"]))
                 elif event["event"] in ("note", "progress"):
-                    tell(Event(f"{host}: {redacted(event['text'], hidden)}", waiting=event["event"] == "progress"))
+                    text, waiting = redacted(event["text"], hidden), event["event"] == "progress"
+                    tell(Event(f"{host}: {text[:150] if waiting else text}", waiting=waiting))
         except AskError as error:
             raise RunError(f"{host}: {redacted(str(error), hidden)}\nnothing was changed") from None
         for part, file in files.items():

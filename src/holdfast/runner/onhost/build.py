@@ -313,7 +313,8 @@ def tell_last_lines(process: "subprocess.Popen[bytes]") -> deque[str]:
                 last.extend(text for line in lines if (text := line.decode(errors="replace").rstrip()))
             if time.monotonic() - said_s > SAID_S:
                 said_s = time.monotonic()
-                say(event="progress", text=f"{said_s - begun:.0f} s  {last[-1] if last else ''}"[:150].rstrip())
+                # Whole: a secret that is cut in two would not be recognised.
+                say(event="progress", text=f"{said_s - begun:.0f} s  {last[-1] if last else ''}".rstrip())
 
 
 def send(name: str, folder: Path, without: Iterable[str], first: Path | None = None) -> None:
