@@ -128,10 +128,13 @@ def overwrite(own: Facts, _note: RestoreNote) -> None:
     raise Failed("zst error")
 
 
-def test_a_failed_recovery_leaves_the_only_server_its_data(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("former", "outcome"), [("b", "the cluster is as it was before"), ("", "no member can lead")])
+def test_a_failed_recovery_leaves_the_only_server_its_data(
+    own: Facts, monkeypatch: pytest.MonkeyPatch, former: str, outcome: str
+) -> None:
     monkeypatch.setattr(restore, "recover", overwrite)
-    with pytest.raises(Failed, match="zst error; the cluster is as it was before, led by b"):
-        restore.restore(own, Cluster({}), ALONE)
+    with pytest.raises(Failed, match=f"zst error; {outcome}"):
+        restore.restore(own, Cluster({}), replace(ALONE, former=former))
     assert [each.name for each in Path(own.data).iterdir()] == ["base"]
 
 
@@ -154,7 +157,7 @@ def test_without_room_the_only_data_is_overwritten_only_on_request(
     with pytest.raises(Failed, match=r"no room.*--without-undo.*as it was before"):
         restore.restore(own, Cluster({}), ALONE)
     assert not Path(own.data, "half").exists()
-    with pytest.raises(Failed, match="zst error; no other member has the former data"):
+    with pytest.raises(Failed, match="zst error; no member can lead with the former data"):
         restore.restore(own, Cluster({}), replace(ALONE, without_undo=True))
 
 

@@ -143,14 +143,15 @@ def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
 
 
 def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
-    """Set this member's data aside if it is the former leader's; return the note as it is then. Raises Failed."""
-    if note.former != facts.name:
+    """Set this member's data aside unless another one led; return the note as it is then. Raises Failed."""
+    if note.former not in (facts.name, ""):
         return note
     stop_server(facts)
     # An interrupted restore begins again.
     former_data.settle(Path(facts.data), dcs)
     try:
-        former_data.set_aside(Path(facts.data), note)
+        if Path(facts.data).exists():
+            former_data.set_aside(Path(facts.data), note)
     except (Failed, OSError) as error:
         if not note.without_undo:
             way = "--without-undo overwrites it, and it is lost if the restore fails"
@@ -222,13 +223,13 @@ def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
 
 def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
     """Let the former leader lead again, with all its data; return the outcome as a sentence."""
-    if not note.former:
-        return "no other member has the former data: restore to another time, or to the latest state"
-    if facts.name == note.former and former_data.kept(Path(facts.data)):
+    if former_data.kept(Path(facts.data)):
         stop_server(facts)
         # Its start would do that too, but not on a disk that the restore has filled.
         former_data.settle(Path(facts.data), dcs)
-    elif facts.name == note.host != note.former:
+    if not note.former:
+        return "no member can lead with the former data: restore to another time, or to the latest state"
+    if facts.name == note.host != note.former:
         # It is half restored, and will be rebuilt from the leader.
         stop_server(facts)
         shutil.rmtree(facts.data, ignore_errors=True)
