@@ -135,21 +135,17 @@ def test_a_repository_that_stays_silent_is_reported(mariadb: Any, monkeypatch: p
 
 
 def test_repositories_take_turns_and_a_failure_keeps_the_last_success() -> None:
-    first = run_next(["1", "2"], True, {"1": RestoreTest(at=5, proven=5)}, lambda name: f"{name} was read")
+    first = run_next(["1", "2"], {"1": RestoreTest(at=5, proven=5)}, lambda name: f"{name} was read")
     assert (first["1"].at, first["2"].proven, first["2"].words) == (5, first["2"].at, "2 was read in 0 s")
-    second = run_next(["1", "2"], True, first, fail)
+    second = run_next(["1", "2"], first, fail)
     assert (second["1"].why, second["1"].proven, second["2"]) == ("the disk is full", 5, first["2"])
 
 
-def test_finding_no_backup_is_a_failure_until_one_is_tested() -> None:
-    none = run_next([], False, {}, fail)
-    assert none[NO_REPOSITORY].why
-    assert list(run_next(["1"], True, none, str)) == ["1"]
-
-
 def test_a_test_before_the_first_backup_is_no_failure_but_one_after_the_last_has_vanished_is() -> None:
-    assert run_next([], True, {}, fail) == {}
-    assert run_next([], True, {"1": RestoreTest(at=5, proven=5)}, fail)[NO_REPOSITORY].why
+    assert run_next([], {}, fail) == {}
+    none = run_next([], {"1": RestoreTest(at=5, proven=5)}, fail)
+    assert none[NO_REPOSITORY].why
+    assert list(run_next(["1"], none, str)) == ["1"], "until one is tested"
 
 
 def test_an_operator_is_told_only_of_tests_that_ran_for_the_command(

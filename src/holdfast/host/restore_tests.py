@@ -43,17 +43,17 @@ def attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
 
 
 def run_next(
-    repositories: Sequence[str], all_answered: bool, earlier: Mapping[str, RestoreTest], test: Callable[[str], str]
+    repositories: Sequence[str], earlier: Mapping[str, RestoreTest], test: Callable[[str], str]
 ) -> dict[str, RestoreTest]:
-    """Test the one of the ``repositories`` with a backup whose turn it is; return the last test of every repository.
+    """Test the one of the ``repositories`` whose turn it is; return the last test of every repository.
 
     The weekly timer may fire before the first backup has ended. That is no failure: it would stand for a week.
     """
-    if not repositories and all_answered and earlier.keys() <= {NO_REPOSITORY}:
+    if not repositories and earlier.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)
         return {}
     if not repositories:
-        return {**earlier, NO_REPOSITORY: RestoreTest(time.time(), "no reachable repository has a backup")}
+        return {**earlier, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
     chosen = least_recently_tested(repositories, earlier)
     result = attempt(lambda: test(chosen), earlier.get(chosen, RestoreTest()))
     return {name: each for name, each in earlier.items() if name != NO_REPOSITORY} | {chosen: result}

@@ -44,9 +44,10 @@ def run_restore_test(facts: Facts) -> None:
         # The failure of a repository that has left the cluster file would be reported for ever.
         earlier = {name: each for name, each in progress().proofs.items() if name in facts.places}
         catalog, silent = read_catalog(facts)
-        filled = sorted({each.repository for each in catalog if each.full})
+        # One that cannot be listed takes its turn too, and fails: it may have backups.
+        testable = sorted({*silent, *(each.repository for each in catalog if each.full)})
         test = partial(restore_and_read, facts, state.cluster)
-        record(proofs=restore_tests.run_next(filled, not silent, earlier, test))
+        record(proofs=restore_tests.run_next(testable, earlier, test))
     restore_tests.report(results(), begun)
 
 
@@ -56,7 +57,10 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
         raise Failed("the database does not run on this host")
     committed = last_transaction()
     archive_binlogs(facts, history, relist=True)
-    catalog = [each for each in read_catalog(facts)[0] if each.repository == repository]
+    listed, silent = read_catalog(facts)
+    if repository in silent:
+        raise Failed(silent[repository])
+    catalog = [each for each in listed if each.repository == repository]
     # The test follows the daily backup closely. So every other one begins with the backup before, and replays a day.
     turns = progress().replay_next
     if repository in turns:

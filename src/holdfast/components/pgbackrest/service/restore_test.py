@@ -37,7 +37,7 @@ def run_restore_tests() -> None:
         # The failure of a repository that has left the cluster file would be reported for ever.
         known = {str(each.repository) for each in found}
         earlier = {number: each for number, each in tests.get(stanza, {}).items() if number in known}
-        tests[stanza] = restore_tests.run_next(testable(found), True, earlier, partial(restore_and_read, stanza))
+        tests[stanza] = restore_tests.run_next(testable(found), earlier, partial(restore_and_read, stanza))
         records.write(RESTORE_TESTS, tests)
     restore_tests.report(results(), begun)
 
