@@ -61,7 +61,7 @@ async def _lead(cluster: Cluster, component: str, variable: str, command: list[s
 def local_url(url: str, port: int, authority: Path) -> str:
     """Return a server's URL as it is on this computer: another port, and the file of the cluster's own CA.
 
-    The application may have forged it, so whatever could lead a client elsewhere, or weaken TLS, is left out.
+    The application may have forged it, so whatever could lead a client out of the tunnel is left out.
     """
     parts = urlsplit(url)
     login = quote(parts.netloc.rpartition("@")[0], safe=":%")
