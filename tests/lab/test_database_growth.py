@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.components.gluster.build import BRICKS, PROGRAM
 from lab.cluster import LabCluster, spec_of
-from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
+from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from lab.measurements import Measured
 from lab.test_hosts import APPLY_S, apply, customers_of, name_hosts, start_machines
 from lab.workloads import Orders, Uploads, Workload, Write, repeated
@@ -99,9 +99,12 @@ def database(request: pytest.FixtureRequest, engine: Engine) -> Iterator[Databas
         yield Database(cluster, engine, SETUPS[engine].database)
 
 
-def restore_alone(database: Database) -> None:
-    """A restore that fails leaves the only server its data, and one that succeeds leaves no second copy."""
-    cluster, newest = database.cluster, database.mark()
+@only("postgres", reason="MariaDB restores beside the running database, however many servers it has")
+def test_a_restore_that_fails_leaves_the_only_server_its_data(database: Database) -> None:
+    """And one that succeeds leaves no second copy."""
+    cluster = database.cluster
+    cluster.holdfast("backup", "run", "-y", timeout_s=APPLY_S)
+    newest = database.mark()
     bundles, words = "/var/lib/pgbackrest/backup/postgres/*F/bundle", ("restore", "--latest", "-y")
     cluster.inside("c", "sh", "-c", f"chmod 0 {bundles}")
     failed = cluster.holdfast(*words, expect=None, timeout_s=APPLY_S)
@@ -122,8 +125,6 @@ def test_one_server_becomes_three(database: Database, measured: Measured) -> Non
     in_use_mb = int(cluster.inside("c", "sh", "-c", IN_USE_MB))
     measured("memory of all processes on the single server (MB)", in_use_mb)
     assert in_use_mb < MEMORY_MB
-    if database.engine is POSTGRES:
-        restore_alone(database)
     name_hosts(cluster, a=11, b=12, c=13)
     start_machines(cluster)
     assert len(cluster.lab.plan.machines) == 3

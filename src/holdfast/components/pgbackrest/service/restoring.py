@@ -37,7 +37,7 @@ def restore(
         raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
     for reason in reasons:
         print(f"restoring without a repository that may have newer data: {reason}")
-    # One that was away while the database was created anew has the WAL of another one.
+    # One that was away while the database was created again has the WAL of another one.
     system = system_of(answered[next(iter(backups))])
     usable = {number: each for number, each in answered.items() if system_of(each) == system}
     segment = max(newest_segment(stanza, number, each, timeline) for number, each in usable.items())
