@@ -10,7 +10,8 @@ import pytest
 
 from holdfast.components.galera.service import facts, recovery_target, restore, restore_journal, run, status, store
 from holdfast.components.galera.service.archive_progress import Archived
-from holdfast.components.galera.service.decision import RESTORES, RUNS
+from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.galera.service.decision import BUSY, RESTORES, RUNS
 from holdfast.components.galera.service.restore_journal import ended_here, last_restore
 from holdfast.components.galera.service.state import DONE, PREPARED, RESTORED, MemberState, RecoveryTarget, Restore
 from holdfast.host import commands, files
@@ -137,6 +138,29 @@ def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
     restore.hold(host.facts, JOB)
     restore.finish(host.facts, JOB)
     assert [each.name for each in (host.data / ".copies").iterdir()] == kept
+
+
+def test_the_former_data_of_a_member_that_was_down_stay(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restore, "read_catalog", lambda _: ((), {}))
+    monkeypatch.setattr(restore, "get_data", lambda *_: 9)
+    host.role = ""
+    restore.prepare(host.facts, JOB)
+    restore.hold(host.facts, JOB)
+    host.role = "writer"
+    restore.finish(host.facts, JOB)
+    assert (host.data / ".copies/before-7.0/old").exists()
+
+
+@pytest.mark.parametrize(("told", "left"), [("two", "two"), ("", "saved"), ("one", "saved")])
+def test_a_restore_ends_the_history_of_a_cluster_that_is_down(
+    monkeypatch: pytest.MonkeyPatch, told: str, left: str
+) -> None:
+    down = MemberState(BUSY, cluster=told, ended=frozenset({"one"}))
+    backup = Entry("c", "1", "all.mbstream", "a", 1, 2, 1, 1, full=True, history="saved", after=5)
+    monkeypatch.setattr(recovery_target, "states", lambda *_: {"a": down})
+    monkeypatch.setattr(recovery_target, "read_catalog", lambda _: ((backup,), {}))
+    (new,) = recovery_target.choices(member_a(Path("/")), "latest")
+    assert (new.left, new.goal) == (left, RecoveryTarget(left))
 
 
 def test_undoing_a_prepared_restore_stops_nothing(host: Host) -> None:

@@ -6,15 +6,17 @@ Prints a JSON list of `state.Restore`: first one that was begun with the same wo
 import json
 import sys
 import time
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 
 from holdfast.host.errors import Failed
 
 from .catalog import history_at
+from .decision import NO_CLUSTER, ended_by
 from .facts import Facts, facts_for_root
 from .peers import states
-from .state import DAMAGED, DONE, PREPARED, SEED, RecoveryTarget, Restore, sparse
+from .state import DAMAGED, DONE, PREPARED, SEED, MemberState, RecoveryTarget, Restore, sparse
 from .store import ask, read_catalog
 
 
@@ -25,7 +27,6 @@ def choices(facts: Facts, wanted: str) -> list[Restore]:
     if damaged := [f"on {name}, {each.what}" for name, each in begun.items() if each.phase == DAMAGED]:
         raise Failed("; ".join(damaged))
     last = max(begun.values(), key=lambda each: float(each.since), default=Restore())
-    history = next((each.cluster for each in found.values() if each.role), "")
     if last.phase not in ("", DONE):
         if wanted == "undo":
             return [replace(last, given_up=True)]
@@ -34,18 +35,31 @@ def choices(facts: Facts, wanted: str) -> list[Restore]:
         if last.phase != PREPARED:
             raise Failed(f"a restore is unfinished ({last.wanted}): run it again, or roll it back with --undo")
         # No member has stopped for it yet. Its copy makes room for the new one, on the same host.
-        return [replace(planned(facts, wanted, last.past or Restore(), history), host=last.host)]
+        return [replace(planned(facts, wanted, last.past or Restore(), found), host=last.host)]
     if last.wanted != wanted:
-        return [planned(facts, wanted, last, history)]
+        return [planned(facts, wanted, last, found)]
     try:
-        return [last, planned(facts, wanted, last, history)]
+        return [last, planned(facts, wanted, last, found)]
     except Failed:
         # What was begun can go on without a new one.
         return [last]
 
 
-def planned(facts: Facts, wanted: str, last: Restore, history: str) -> Restore:
-    """Return a new restore; ``history``: the one that it ends. Raises Failed."""
+def present_history(facts: Facts, found: Collection[MemberState]) -> str:
+    """Return the history that a restore ends. Unless it is ended, a member with its data would bootstrap the cluster.
+
+    The backups tell it when no member can. Raises Failed.
+    """
+    if serving := [each.cluster for each in found if each.role]:
+        return serving[0]
+    ended = ended_by(each.answer for each in found)
+    told = {each.cluster for each in found} - {"", NO_CLUSTER, *ended}
+    return told.pop() if len(told) == 1 else history_at(*read_catalog(facts), time.time())
+
+
+def planned(facts: Facts, wanted: str, last: Restore, found: Mapping[str, MemberState]) -> Restore:
+    """Return a new restore; ``found``: how the members are. Raises Failed."""
+    history = present_history(facts, found.values())
     new = Restore(wanted, since=str(time.time()), left=history)
     if wanted == "latest":
         return replace(new, goal=RecoveryTarget(history))

@@ -70,6 +70,9 @@ def prepare(facts: Facts, job: Restore) -> None:
     # Unless the copy has just replayed all of it, nobody knows whether the binlog leads back to the present data.
     if serves and job.goal != RecoveryTarget(job.left):
         save_present(facts, job, [each for each in facts.places if each not in silent])
+    elif not serves:
+        # No backup can be made of them, and their last binlog may reach no repository.
+        records.write(UNSAVED, job.since)
     mark(job, PREPARED)
     print(f"restored up to transaction {number}; the database keeps running until all members stop")
 
