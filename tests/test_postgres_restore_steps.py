@@ -14,9 +14,10 @@ from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.service import former_data, maintenance, partial_restore, restore, sessions, start
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.service.recovery import Recovery
+from holdfast.components.postgres.service.recovery_target import new_note
 from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY
 from holdfast.components.postgres.service.restore_note import RestoreNote
-from holdfast.host import commands, records
+from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.model.probes import Output
 from sqlkit import Keys, facts
@@ -121,6 +122,18 @@ def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
 
 
 ALONE = replace(NOTE, former="b", since="2026-12-18T14:03:00+00:00")
+
+
+def test_a_restore_of_a_database_that_was_down_can_be_undone(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:
+    dcs, note = Cluster({"config": "{}"}), replace(ALONE, former="", before=0)
+    segment = Path(own.data, "pg_wal/000000050000000000000009")
+    monkeypatch.setattr(restore, "recover", lambda *_: files.replace(segment, ""))
+    for name in ("set_passwords", "wait_for_replica"):
+        monkeypatch.setattr(restore, name, lambda *_: None)
+    restore.restore(own, dcs, note)
+    assert new_note(own, "undo", dcs.past_restores()).timeline == 4
+    assert restore.is_accepted(dcs, note)
+    assert not restore.is_accepted(dcs, replace(note, since="2027-01-01T00:00:00+00:00"))
 
 
 def overwrite(own: Facts, _note: RestoreNote) -> None:

@@ -40,6 +40,11 @@ FETCH_TIMEOUT_S = 3600.0
 PORT = "1"
 
 
+def newest_timeline(data: Path) -> int:
+    """Return the timeline of the newest WAL in a data directory. Raises OSError."""
+    return max(int(path.name[:8], 16) for path in (data / "pg_wal").iterdir() if len(path.name) == 24)
+
+
 @dataclass(frozen=True)
 class Recovery:
     """A data directory, and the means to recover it.
@@ -131,8 +136,7 @@ class Recovery:
     def _fetch_histories(self) -> None:
         """Fetch the history files of all timelines: a replica asks its leader for each, even for abandoned ones."""
         folder = self.data / "pg_wal"
-        newest = max(int(path.name[:8], 16) for path in folder.iterdir() if len(path.name) == 24)
-        for number in range(2, newest):
+        for number in range(2, newest_timeline(self.data)):
             name = f"{number:08X}.history"
             if not (folder / name).exists():
                 self._fetch(name, folder / name)

@@ -28,7 +28,7 @@ from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
 from .facts import Facts, read_facts
 from .maintenance import leave_strict_mode
 from .patroni_api import Api, Json, members
-from .recovery import Recovery
+from .recovery import Recovery, newest_timeline
 from .restore_note import RestoreNote
 from .sessions import run
 
@@ -118,6 +118,8 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         try:
             note = keep_former_data(facts, dcs, note)
             recover(facts, note)
+            # If no server ran to tell its timeline: a recovery numbers its own after the newest in the archive.
+            note = replace(note, before=note.before or newest_timeline(Path(facts.data)) - 1)
         except (Failed, OSError) as error:
             raise Failed(f"{error}; {roll_back(facts, dcs, note)}") from error
         accept(facts, dcs, note)
@@ -139,7 +141,9 @@ def refuse_running_leader(dcs: Dcs) -> None:
 
 def is_accepted(dcs: Dcs, note: RestoreNote) -> bool:
     """Tell whether the cluster has accepted the data of this very restore: later writes must not be lost."""
-    return any((each.to, each.before) == (note.to, note.before) for each in dcs.past_restores())
+    same_target = (each for each in dcs.past_restores() if each.to == note.to)
+    # ``before`` may have been found out only by the restore itself.
+    return any(each.before == note.before if note.before else each.since == note.since for each in same_target)
 
 
 def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
