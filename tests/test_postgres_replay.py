@@ -41,7 +41,9 @@ def test_a_gap_is_not_the_end_of_the_wal(log: str, newest: str, is_complete: boo
 
 
 def test_a_second_replay_ends_where_the_first_did() -> None:
-    assert stop_at_last_record(ENDED)["recovery_target_lsn"] == "0/1200108"
+    *others, target = stop_at_last_record(ENDED).items()
+    assert target == ("recovery_target_lsn", "0/1200108")
+    assert [text for _, text in others] == [""] * 4, "a backup of a replica sets every kind of target"
 
 
 @pytest.mark.parametrize("settings", [recovery.UNREACHABLE, restored_copy.ISOLATED])

@@ -141,7 +141,9 @@ def overwrite(own: Facts, _note: RestoreNote) -> None:
     raise Failed("zst error")
 
 
-@pytest.mark.parametrize(("former", "outcome"), [("b", "the cluster is as it was before"), ("", "no member can lead")])
+@pytest.mark.parametrize(
+    ("former", "outcome"), [("b", "the cluster is as it was before"), ("", "no member can lead")]
+)
 def test_a_failed_recovery_leaves_the_only_server_its_data(
     own: Facts, monkeypatch: pytest.MonkeyPatch, former: str, outcome: str
 ) -> None:

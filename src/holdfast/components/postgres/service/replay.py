@@ -65,8 +65,9 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     """
     if not (found := LAST_RECORD.search(log)):
         raise Failed(f"no WAL was replayed: {why_it_ended(log)}")
-    # In this order: the server refuses even an empty target after another one.
-    return {"recovery_target_time": "", "recovery_target_lsn": found[1]}
+    # The server refuses even an empty target after another one, and Patroni's settings of a replica have them all.
+    others = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
+    return others | {"recovery_target_lsn": found[1]}
 
 
 def why_it_failed(log: str) -> str:

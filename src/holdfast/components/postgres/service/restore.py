@@ -80,7 +80,7 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         if not former_data.kept(Path(facts.data)):
             recovery(facts).archive_wal()
     except Failed as error:
-        if facts.name == note.former and not note.without_undo:
+        if note.former in (facts.name, "") and not note.without_undo:
             why = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
             raise Failed(f"{why}; {roll_back(facts, dcs, note)}") from error
         # Damaged data may be the very reason for the restore.
