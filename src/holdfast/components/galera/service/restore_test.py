@@ -12,11 +12,12 @@ from pathlib import Path
 from holdfast.host import restore_tests
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest
+from holdfast.host.waiting import polls
 
 from .accounts import patterns
 from .archive import archive_binlogs, last_transaction
 from .archive_progress import progress, record
-from .catalog import without_newest_backup
+from .catalog import Entry, base_of, is_cut, without_newest_backup
 from .facts import USER, Facts, facts_for_root
 from .peers import state_of
 from .restored_copy import sql, temporary_copy
@@ -26,6 +27,8 @@ from .state import RecoveryTarget
 from .store import as_server, read_catalog
 
 UNIT, READER = "galera-proof.service", "holdfast_reader"
+# Three runs of the archivist.
+GAP_TIMEOUT_S = 90.0
 
 
 def results() -> list[tuple[str, RestoreTest]]:
@@ -57,10 +60,7 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
         raise Failed("the database does not run on this host")
     committed = last_transaction()
     archive_binlogs(facts, history, relist=True)
-    listed, silent = read_catalog(facts)
-    if repository in silent:
-        raise Failed(silent[repository])
-    catalog = [each for each in listed if each.repository == repository]
+    catalog = settled_catalog(facts, history, repository)
     # The test follows the daily backup closely. So every other one begins with the backup before, and replays a day.
     turns = progress().replay_next
     if repository in turns:
@@ -76,6 +76,21 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
                 raise Failed(f"in {database}, {question} answers {answer or 'nothing'}")
     record(replay_next=turns ^ {repository})
     return f"{tables} tables read, up to transaction {number}"
+
+
+def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
+    """Return what a repository has, once a gap behind its newest backup has had time to close. Raises Failed.
+
+    After an SST this member lacks the binlog before it. The archivist has that, and sends it in its next run.
+    """
+    for _ in polls(GAP_TIMEOUT_S, 10.0):
+        listed, silent = read_catalog(facts)
+        if repository in silent:
+            raise Failed(silent[repository])
+        catalog = [each for each in listed if each.repository == repository]
+        if not is_cut(catalog, base_of(catalog, RecoveryTarget(history))):
+            break
+    return catalog
 
 
 def ask_as_reader(socket: Path, database: str, question: str) -> str:
