@@ -39,7 +39,7 @@ class Setup:
     - ``ask_copy``: options of a copy's client, before a question. ``copy_starts_s``: until a copy answers.
     - ``purge``: a statement after which the server has forgotten a dropped table, as it does by itself in time.
     - ``awkward``: statements that the database accepts, and that a replay could stumble over.
-    - ``backup_unit``, ``restore_test_unit``: what the timers start.
+    - ``unit``: the server's. ``backup_unit``, ``restore_test_unit``: what the timers start.
     """
 
     spec: str
@@ -53,6 +53,7 @@ class Setup:
     copy_starts_s: float
     purge: str
     awkward: str
+    unit: str
     backup_unit: str
     restore_test_unit: str
 
@@ -71,6 +72,7 @@ SETUPS = {
         copy_starts_s=0.0,
         purge="VACUUM pg_class",
         awkward="VACUUM FULL single",
+        unit="patroni.service",
         backup_unit="pgbackrest-upkeep.service",
         restore_test_unit="pgbackrest-proof.service",
     ),
@@ -89,6 +91,7 @@ SETUPS = {
         # Two answer with rows; InnoDB's strict mode refuses the third.
         awkward="OPTIMIZE TABLE single; ANALYZE TABLE single; "
         "CREATE OR REPLACE TABLE lax (id INT PRIMARY KEY) ROW_FORMAT=FIXED",
+        unit="mariadb.service",
         backup_unit="galera-backup.service",
         restore_test_unit="galera-proof.service",
     ),
@@ -317,6 +320,22 @@ def test_a_restore_to_a_time_has_all_before_it_and_nothing_after(database: Datab
         restore(database, "--to", target.isoformat())
         database.cluster.healthy()
     assert rows(database, "prices") == ROWS
+
+
+def test_a_database_that_is_down_goes_back_and_forth_again(database: Database, setup: Setup) -> None:
+    """No server can say which history the restore abandons."""
+    cluster, earlier = database.cluster, database.mark()
+    time.sleep(2)
+    moment = datetime.now(UTC).isoformat()
+    time.sleep(2)
+    later, leader = database.mark(), database.leader()
+    cluster.holdfast("backup", "check")
+    for host in sorted(cluster.hosts, key=leader.__eq__):
+        cluster.inside(host, "systemctl", "stop", setup.unit, timeout_s=COMMAND_S)
+    for words, mark in ((("--to", moment), earlier), (("--undo",), later)):
+        restore(database, *words)
+        cluster.healthy()
+        assert database.marks() == {mark}
 
 
 def test_a_backup_passes_its_restore_test(database: Database) -> None:
