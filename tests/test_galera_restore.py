@@ -2,7 +2,7 @@
 
 import json
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -69,3 +69,12 @@ def test_the_note_of_an_earlier_restore_does_not_make_old_data_the_restored_ones
     assert not is_restored("two", records.load(Restore, NOTE | {"phase": "done"}))
     assert not is_restored("one", records.load(Restore, NOTE | {"phase": "prepared"}))
     assert not is_restored("one", Restore())
+
+
+@pytest.mark.parametrize(("b", "started"), [({"phase": "busy", "why": "does not run"}, True), (stopped(5), False)])
+def test_a_member_that_somebody_has_stopped_is_started_for_a_restore(b: State, started: bool) -> None:
+    note = NOTE | {"phase": "restores", "former": "a"}
+    states = {"a": HELD | {"restore": note}, "b": b}
+    readings = {Member("galera", name): read_member(Output(0, told(each))) for name, each in states.items()}
+    one, other = (cast(Any, SimpleNamespace(member=each, host=SimpleNamespace(name=each.host))) for each in readings)
+    assert bool(recovery._hold(other, one, note).pending(readings)) is started

@@ -21,6 +21,8 @@ def read_member(output: Output, force: str = "", convert: str = "") -> Reading:
         found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
     if "handed_over" in said and not found.role:
         found = replace(found, facts={**found.facts, "handed_over": said["handed_over"] or "never"})
+    if said.get("why") == "does not run":
+        found = replace(found, facts={**found.facts, "server": "stopped"})
     if "restore" not in said:
         return found
     # How far the restore is that was begun there last.

@@ -106,7 +106,8 @@ def _hold(context: Context, one: Context, note: Mapping[str, Any]) -> Task:
         phase, own = _phase(readings[one.member], note), readings[context.member]
         # A power cut stops it as well, with binlog that nobody else has. A host that is gone can archive nothing.
         owes_binlog = last and own.facts.get("handed_over", note["since"]) != note["since"]
-        held = phase == HELD and not (own.role or own.timed_out or owes_binlog)
+        # One that somebody has stopped must be started: the restored member waits for its answer.
+        held = phase == HELD and not (own.role or own.timed_out or owes_binlog or own.facts.get("server"))
         return [] if held or phase in (RESTORED, DONE) else [context.member]
 
     return Task(
