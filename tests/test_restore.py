@@ -181,6 +181,14 @@ def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> No
     assert left(a=runs("replica", 5), b=runs("leader", 5), c=Reading(State.STARTING)) == [3]
 
 
+def test_without_a_leader_every_member_must_have_tried_to_archive_its_wal() -> None:
+    refused = Reading(State.DOWN, facts={"held": "b"})
+    now = readings(a=refused, b=HELD, c=refused)
+    _, operation = planned(now, moment(begun=NOW, host="b", former="", before=0))
+    left = [step for step in operation.steps[:3] if isinstance(step, Task) and tuple(step.pending(now))]
+    assert [each.member.name for each in left] == ["postgres@a", "postgres@c"]
+
+
 def test_an_interrupted_restore_goes_on_before_a_new_one_begins() -> None:
     begun = moment(begun=NOW, host="b", former="a", before=4)
     assert planned(readings(a=HELD, b=HELD, c=HELD), begun, moment())[0] == begun

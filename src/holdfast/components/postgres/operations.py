@@ -93,8 +93,8 @@ def _is_led(readings: Mapping[Member, Reading], before: int) -> bool:
 
 def _hold(context: Context, note: Mapping[str, Any]) -> Task:
     member, last = context.member, context.host.name == note["former"]
-    # A power cut holds a leader too, but leaves its last WAL out of the archive.
-    done = "archived" if last else "held"
+    # A power cut holds a leader too, but leaves its last WAL out of the archive. Without a leader, any may have that.
+    done = "archived" if last or not note["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
         return [] if done in readings[member].facts or _is_led(readings, note["before"]) else [member]
