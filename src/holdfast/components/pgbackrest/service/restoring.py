@@ -1,9 +1,9 @@
 """Restoring a data directory from the repositories."""
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from holdfast.host import records
@@ -12,13 +12,12 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .engine import DATABASES, PGBACKREST, Info, current_backups, info, pgbackrest, repositories, settings, stanzas
 from .listing import why_none
+from .wal import STORED, WAL_FOLDER, list_folders
 
 # What a repository says that is well, but has no backup of a database: it does not know it, or has only its WAL.
 NO_BACKUP = (1, 2)
 # Left in the data directory: by it the database's own program tells a gap from the end of the WAL.
 ARCHIVE_END = "archive_end.json"
-# For one folder of WAL: SFTP asks for each of its files.
-LIST_TIMEOUT_S = 600
 
 
 def restore(
@@ -110,15 +109,11 @@ def newest_segment(stanza: str, number: int, answer: Info, timeline: int | None)
         return ""
     if not timeline or int(archive["max"][:8], 16) == timeline:
         return str(archive["max"])
-
-    def names(folder: str, pattern: str) -> list[str]:
-        words = (f"--repo={number}", f"--filter=^{pattern}", "repo-ls", f"archive/{stanza}/{folder}")
-        said = pgbackrest(DATABASES, stanza, *words, timeout_s=LIST_TIMEOUT_S)
-        return sorted(re.findall(f"^{pattern}", said, re.MULTILINE), reverse=True)
-
-    for folder in names(archive["id"], f"{timeline:08X}[0-9A-F]{{8}}$"):
-        if found := names(f"{archive['id']}/{folder}", "[0-9A-F]{24}-"):
-            return found[0].removesuffix("-")
+    top, read = f"archive/{stanza}/{archive['id']}", partial(list_folders, DATABASES, stanza, number)
+    folders = (name for name in read([top]) if WAL_FOLDER.fullmatch(name) and int(name[:8], 16) == timeline)
+    for folder in sorted(folders, reverse=True):
+        if found := [stored[1] for name in read([f"{top}/{folder}"]) if (stored := STORED.fullmatch(name))]:
+            return max(found)
     return ""
 
 
