@@ -21,7 +21,8 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
 from holdfast.model.task import Task
-from holdfast.runner.operation import Operation, open_copy, prove, restoration
+from holdfast.runner.errors import RunError
+from holdfast.runner.operation import Operation, open_copy, prove, refuse_moved_lead, restoration
 from sqlkit import Keys, facts
 
 NOW = datetime(2026, 12, 18, 15, 0, tzinfo=timezone(timedelta(hours=1)))
@@ -166,7 +167,7 @@ def test_the_leader_stops_last_and_keeps_the_former_data_until_the_end() -> None
 
 
 def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> None:
-    _, operation = planned(BEFORE, moment())
+    _, operation = planned(BEFORE, moment(begun=NOW, host="b", former="a", before=4))
     tasks = [step for step in operation.steps if isinstance(step, Task)][:4]
 
     def left(**members: Reading) -> list[int]:
@@ -179,6 +180,19 @@ def test_a_step_is_done_when_its_members_are_held_or_on_the_new_timeline() -> No
     assert left(a=HELD, b=runs("leader", 5), c=runs("replica", 5)) == [3]
     assert left(a=runs("replica", 5), b=runs("leader", 5), c=BEING_COPIED) == []
     assert left(a=runs("replica", 5), b=runs("leader", 5), c=Reading(State.STARTING)) == [3]
+
+
+def test_a_failover_before_all_have_stopped_is_not_taken_for_the_restore() -> None:
+    _, operation = planned(BEFORE, moment())
+    now = readings(a=runs("replica", 5), b=runs("replica", 5), c=runs("leader", 5))
+    assert all(isinstance(step, Task) and tuple(step.pending(now)) for step in operation.steps[:3])
+
+
+@pytest.mark.parametrize("now", [{"a": runs("replica", 5), "b": runs("leader", 5)}, {"a": Reading(State.DOWN)}])
+def test_a_restore_is_refused_if_the_lead_has_moved_since_it_was_planned(now: dict[str, Reading]) -> None:
+    refuse_moved_lead(design(), "postgres", BEFORE, BEFORE | {member("c"): Reading(State.DOWN)})
+    with pytest.raises(RunError, match="nothing was changed"):
+        refuse_moved_lead(design(), "postgres", BEFORE, readings(**now))
 
 
 def test_without_a_leader_every_member_must_have_tried_to_archive_its_wal() -> None:

@@ -45,7 +45,7 @@ def apply_plan(
 
 def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool = False) -> None:
     """Ask, and carry out what was shown."""
-    confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
+    _confirm(cluster, yes)
     build_missing(cluster)
     with under_way(f"run holdfast {operation.command} again to continue, or see holdfast status"):
         asyncio.run(cluster.carry_out(operation, lambda: _keep_first_release(cluster), take_over))
@@ -53,9 +53,19 @@ def perform(cluster: Cluster, operation: Operation, yes: bool, take_over: bool =
 
 def show_and_perform(cluster: Cluster, operation: Operation, yes: bool) -> None:
     """Show every step of an operation, ask, and carry it out."""
+    show_and_confirm(cluster, operation, yes)
+    perform(cluster, operation, yes=True)
+
+
+def show_and_confirm(cluster: Cluster, operation: Operation, yes: bool) -> None:
+    """Show every step of an operation, and ask."""
     for step in operation.steps:
         show(step_lines(step))
-    perform(cluster, operation, yes)
+    _confirm(cluster, yes)
+
+
+def _confirm(cluster: Cluster, yes: bool) -> None:
+    confirm(f"Make these changes to cluster {cluster.design.spec.name}?", yes)
 
 
 def require_all_hosts(plan: Plan, therefore: str) -> None:

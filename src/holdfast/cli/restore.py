@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import perform, show_and_perform
+from holdfast.cli.changes import perform, show_and_confirm, show_and_perform
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -39,6 +39,7 @@ from holdfast.runner.operation import (
     MatchRelease,
     Operation,
     open_copy,
+    refuse_moved_lead,
     restoration,
     restore_files,
     restore_part,
@@ -152,12 +153,12 @@ def _restore_data(
         given = guarantees(design.spec, design.contexts[design.of(engine)[0]].layer)
         for limit in given.limits(Feature.EXACT_RESTORE, Feature.RELEASE_ROLLBACK):
             say(limit)
-    _restore_all(cluster, operation, target, layer, yes)
-
-
-def _restore_all(cluster: Cluster, operation: Operation, target: RecoveryTarget, layer: str, yes: bool) -> None:
     say(consequence(target, layer))
-    show_and_perform(cluster, operation, yes)
+    show_and_confirm(cluster, operation, yes)
+    if not target.begun:
+        # The search and the question may have taken minutes.
+        refuse_moved_lead(design, engine, readings, asyncio.run(cluster.observe(tuple(design.of(engine)))))
+    perform(cluster, operation, yes=True)
     back = shlex.join(("holdfast", "restore", "--layer", layer, "--undo"))
     say(f"done: {layer} is restored. To undo this: {back}. Next: holdfast status")
 

@@ -243,3 +243,11 @@ def restoration(
         if any(tuple(step.pending(readings)) for step in steps if isinstance(step, Task)):
             return target, Operation(command, steps)
     raise RunError(f"{component} is already at that recovery target")
+
+
+def refuse_moved_lead(
+    design: Design, component: str, planned: Mapping[Member, Reading], now: Mapping[Member, Reading]
+) -> None:
+    """Raise RunError if another member leads than when a restore was planned: the wrong data would be kept."""
+    if any(leads(design, each, planned) != leads(design, each, now) for each in design.of(component)):
+        raise RunError(f"the leader of {component} has changed meanwhile; nothing was changed: run the command again")

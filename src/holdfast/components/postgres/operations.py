@@ -65,7 +65,8 @@ def restore(
     present = _present(contexts, readings)
     # A restore that was cut off before all had stopped may have left a new leader, on a new timeline.
     unfinished = not ("until" in note or note.get("leads") or note.get("given_up"))
-    if "former" not in note or (unfinished and present["former"]):
+    resumed = "former" in note
+    if not resumed or (unfinished and present["former"]):
         note |= present | {"host": ""}
     if note.get("host") not in hosts:
         note["host"] = restored_first(contexts, readings, note["former"])
@@ -73,7 +74,8 @@ def restore(
     if note.get("given_up"):
         return (_undo(one, note),)
     ordered = sorted(contexts, key=lambda context: context.host.name == note["former"])
-    return (*(_hold(context, note) for context in ordered), _restore(one, note, [each.member for each in contexts]))
+    holds = (_hold(context, note, resumed) for context in ordered)
+    return (*holds, _restore(one, note, [each.member for each in contexts]))
 
 
 def _present(contexts: Iterable[Context], readings: Mapping[Member, Reading]) -> dict[str, Any]:
@@ -91,13 +93,15 @@ def _is_led(readings: Mapping[Member, Reading], before: int) -> bool:
     return any(each.role == "leader" and _timeline(each) > before for each in readings.values())
 
 
-def _hold(context: Context, note: Mapping[str, Any]) -> Task:
+def _hold(context: Context, note: Mapping[str, Any], resumed: bool) -> Task:
     member, last = context.member, context.host.name == note["former"]
     # A power cut holds a leader too, but leaves its last WAL out of the archive. Without a leader, any may have that.
     done = "archived" if last or not note["former"] else "held"
 
     def pending(readings: Mapping[Member, Reading]) -> list[Member]:
-        return [] if done in readings[member].facts or _is_led(readings, note["before"]) else [member]
+        # Only an earlier run can have restored the data. Else a new timeline comes from a failover.
+        restored = resumed and _is_led(readings, note["before"])
+        return [] if done in readings[member].facts or restored else [member]
 
     return Task(
         member,
