@@ -52,6 +52,21 @@ def test_no_parameter_of_the_user_hides_the_log_of_a_replay(settings: dict[str, 
     assert [settings.get(name) for name in names] == ["off", "stderr", "warning", "default", "C"]
 
 
+@pytest.mark.parametrize(("timeline", "newest"), [(None, "000000030000000100000002"), (1, TENTH), (2, "")])
+def test_the_wal_of_an_abandoned_timeline_ends_with_its_newest_whole_segment(
+    timeline: int | None, newest: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    top, checksum = "archive/shop/17-1", "0" * 40
+    folders = {
+        top: ["00000003.history", "0000000100000000", "0000000100000001", "0000000300000001"],
+        f"{top}/0000000100000000": [f"{TENTH}-{checksum}.zst", f"{NINTH}-{checksum}.zst"],
+        f"{top}/0000000100000001": [f"000000010000000100000000.partial-{checksum}.zst"],
+    }
+    monkeypatch.setattr(restoring, "list_folders", lambda *asked: folders[asked[-1][0]])
+    archive = {"id": "17-1", "database": {"id": 1}, "max": "000000030000000100000002"}
+    assert restoring.newest_segment("shop", 1, {"archive": [archive], "db": [{"id": 1}]}, timeline) == newest
+
+
 def test_both_programs_mean_the_same_file() -> None:
     assert restoring.ARCHIVE_END == replay.ARCHIVE_END
 
