@@ -80,6 +80,23 @@ def test_customers_follow_when_the_holder_dies(cloud: LabCluster, measured: Meas
         assert took_s < 10
 
 
+def test_a_host_that_is_elected_just_as_its_announcer_ends_announces(cloud: LabCluster) -> None:
+    """The end of a run is drawn out over the election, and no timer makes up for a missed one."""
+    holder, other = holder_and_other(cloud)
+    folder = "/run/systemd/system/holdfast-announce.service.d"
+    linger = f"mkdir {folder} && printf '[Service]\\nExecStartPost=sleep 5\\n' > {folder}/linger.conf"
+    begin = "systemctl stop holdfast-announce.timer && systemctl start --no-block holdfast-announce"
+    cloud.inside(other, "sh", "-c", f"{linger} && systemctl daemon-reload && {begin}")
+    try:
+        seconds_until(lambda: "start-post" in cloud.inside(other, "systemctl", "show", "holdfast-announce"))
+        cloud.lab.power_off(holder)
+        seconds_until(lambda: routed_to(other))
+    finally:
+        cloud.inside(other, "sh", "-c", f"rm -r {folder}; systemctl daemon-reload")
+        cloud.inside(other, "systemctl", "start", "holdfast-announce.timer")
+        cloud.lab.power_on(holder)
+
+
 def test_after_two_holders_the_address_leads_to_the_one_that_stays(cloud: LabCluster) -> None:
     holder, other = holder_and_other(cloud)
     # As if the last word of the one that gave way had come late.

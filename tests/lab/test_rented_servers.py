@@ -47,6 +47,7 @@ def providers_time_s(shop: RentedCluster, since_s: float) -> float:
         return 0.0
     move = moves(shop)[-1]
     assert [each for each in moves(shop) if each in events] == [move], events
+    print("the API saw:", *(f"{each.at_s - since_s:.1f} s: {each.host} {each.what}" for each in events), sep="\n")
     return move.at_s - min(each.at_s for each in events if each.host == move.host)
 
 

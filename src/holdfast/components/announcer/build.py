@@ -14,6 +14,7 @@ PACKAGE, LAUNCHER = "announcer", "announce"
 SETTINGS, KEY = "/etc/holdfast/announce.json", "/etc/holdfast/announce.key"
 STATE = "/run/holdfast-announce"
 ANNOUNCE, DRY_RUN = "holdfast-announce", "holdfast-announce-dry-run"
+TRIGGER = "holdfast-announce-trigger.service"
 SECRET = "edge/announce"  # noqa: S105
 
 
@@ -33,6 +34,8 @@ def build(context: Context) -> tuple[Part, ...]:
     assert announce is not None
     tools = ("bind9-dnsutils",) if announce.dns else ("ca-certificates",) if announce.provider else ()
     packages = ("python3", "iproute2", *announce.packages, *tools)
+    watch = render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE), trigger=TRIGGER)
+    trigger = render(__package__, "trigger.service.j2", service=f"{ANNOUNCE}.service")
     return (
         *map(Package, dict.fromkeys(packages)),
         *((Secret(SECRET, file=announce.key),) if announce.key else ()),
@@ -42,7 +45,8 @@ def build(context: Context) -> tuple[Part, ...]:
         _tried(SETTINGS, literal(json.dumps(settings(context, announce), indent=2) + "\n")),
         _service(ANNOUNCE, "announce"),
         _service(DRY_RUN, "dry-run"),
-        *running_unit(f"{ANNOUNCE}.path", render(__package__, "announce.path.j2", files=(HOLDER_FILE, IN_CHARGE))),
+        File(f"/etc/systemd/system/{TRIGGER}", trigger),
+        *running_unit(f"{ANNOUNCE}.path", watch),
         *running_unit(f"{ANNOUNCE}.timer", render(__package__, "announce.timer.j2", every=repeated_every(announce))),
         *running_unit(f"{DRY_RUN}.timer", render(__package__, "announce.timer.j2", every="1d")),
     )
