@@ -203,11 +203,14 @@ def test_mariadb_still_needs_mutual_trust(site: LabCluster) -> None:
 
 
 def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:
+    """That site's backup fails, and says so. The one before it stays the latest."""
     own, other = "/var/lib/app/var", "/var/lib/app-wiki/var"
+    site.holdfast("backup", "run", "-y", timeout_s=600)
     site.inside("a", "install", "-D", "/dev/null", f"{other}/cache/of-the-wiki")
     site.inside("a", *AS_APP, "sh", "-c", f"mv {own} {own}.away; ln -s {other} {own}")
     try:
         site.inside("a", "/usr/local/lib/holdfast/restic-files", "run", check=False, timeout_s=300)
+        assert "the backup of files to b failed" in json.dumps(site.status())
     finally:
         site.inside("a", *AS_APP, "sh", "-c", f"rm {own}; mv {own}.away {own}")
     restic = ("restic", "--repo=/var/lib/restic/repository", "--password-file=/etc/restic/key", "--no-lock")
