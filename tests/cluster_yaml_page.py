@@ -41,6 +41,7 @@ def _document(found: Mapping[str, Any]) -> Iterator[str]:
     yield _section("The file", found, "", found)
     yield _section("hosts", found["$defs"]["HostEntry"], "hosts.NAME", found)
     yield _section("sites", found["$defs"]["SiteEntry"], "sites.NAME", found)
+    yield _section("mail", found["$defs"]["MailService"], "mail", found)
     for key in ("promises", "ssh", "drills", "patch"):
         yield _section(key, _resolved(found["properties"][key], found), key, found)
     yield _section("promises.site", found["$defs"]["SitePromisesEntry"], "promises.site", found)

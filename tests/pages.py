@@ -13,8 +13,9 @@ from typing import Any
 from typer.core import TyperArgument
 
 import house
+from holdfast.cli.dispatch import command
 from holdfast.cli.measurements import move_of
-from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS, command
+from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.planning import questions

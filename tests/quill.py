@@ -59,6 +59,7 @@ SQL = SqlTerms(
     account="drill",
     secrets="quill",
     dialect=DIALECT,
+    relay="",
 )
 
 

@@ -17,7 +17,8 @@ from holdfast.host.dcs import DcsError
 from holdfast.model.contract import Component, Instance
 from holdfast.model.guarantees import Guarantees
 from holdfast.model.probes import Reading, State
-from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec, Ssh
+from holdfast.model.spec import Durability, Finding, Host, Layer, Options, Problem, Promises, Spec
+from holdfast.model.ssh import Ssh
 
 # Every engine that can serve a database, the default first. A new one meets the whole suite of promises by this.
 ENGINES = tuple(

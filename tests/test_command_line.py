@@ -18,9 +18,10 @@ import pytest
 
 import house
 from clikit import Desk, a_shop
+from holdfast.cli.dispatch import PACKAGE, command
 from holdfast.cli.remote_command import follow
 from holdfast.cli.terminal import Format, emit
-from holdfast.cli.verbs import PACKAGE, VERBS, command
+from holdfast.cli.verbs import VERBS
 from holdfast.model.errors import Exit
 from holdfast.wire.local import LocalWire
 
@@ -197,7 +198,7 @@ def test_ctrl_c_while_a_verb_is_loaded_is_one_sentence(desk: Desk) -> None:
     def interrupted(_name: str) -> None:
         raise KeyboardInterrupt
 
-    desk.monkeypatch.setattr("holdfast.cli.verbs.import_module", interrupted)
+    desk.monkeypatch.setattr("holdfast.cli.dispatch.import_module", interrupted)
     for words in (("apply",), ("backup", "run")):
         assert desk.holdfast(*words) == (Exit.INTERRUPTED, "", "interrupted; nothing was changed\n")
 
@@ -305,6 +306,6 @@ def test_the_list_of_verbs_loads_none_of_them() -> None:
     loaded = "import sys, holdfast.cli.version; print([each for each in sys.modules if each.startswith('holdfast')])"
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("version", "terminal", "verbs")}
+    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "version", "terminal", "verbs")}
     assert {each for each in modules if house.layer(each) not in ("", "model")} == {PACKAGE, *light}
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

@@ -6,12 +6,14 @@ from typing import cast
 
 import pytest
 
+from fake_wire import FakeWire
 from holdfast.cli.logs import _moment, units_of
 from holdfast.components.victorialogs.search import condition, read_lines
 from holdfast.components.victorialogs.service.upkeep import missing, span, timestamp
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError, UsageError
+from holdfast.model.event import Event
 from holdfast.model.logs import LEVELS, LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import File, Step
@@ -136,11 +138,22 @@ class Answering:
 
 def test_what_one_server_cannot_tell_the_other_one_does() -> None:
     fleet = Fleet(cast(dict[str, Wire], {"b": Silent(), "c": Answering()}), {})
-    (line,) = asyncio.run(search(design(), fleet, LogQuery()))
+    (line,) = asyncio.run(search(design(), fleet, LogQuery(), print))
     assert line.text == "hello"
     nobody = Fleet(cast(dict[str, Wire], {"b": Silent()}), {"c": "c: no answer on port 22"})
     with pytest.raises(KnownError, match="c: no answer on port 22; b: curl"):
-        asyncio.run(search(design(), nobody, LogQuery()))
+        asyncio.run(search(design(), nobody, LogQuery(), print))
+
+
+def test_without_a_layer_the_journals_answer_and_a_missing_one_is_named() -> None:
+    plain = make_design(parse(TEXT.partition("  logs:")[0], "cluster.yaml", lambda *_: "0" * 64))
+    line = Output(0, '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"hello"}\n')
+    # Where no line has the words, journalctl ends with 1.
+    wires = {"a": FakeWire("a", lambda *_: line), "b": FakeWire("b", lambda *_: Output(1))}
+    fleet, told = Fleet(dict(wires), {"c": "no answer"}), list[Event]()
+    assert [each.host for each in asyncio.run(search(plain, fleet, LogQuery(), told.append))] == ["a"]
+    assert asyncio.run(search(plain, fleet, LogQuery(hosts=("b",)), told.append)) == ()
+    assert told == [Event("the lines of c are missing: no answer")]
 
 
 def test_no_field_of_a_line_steers_the_terminal() -> None:

@@ -11,6 +11,7 @@ import pytest
 from holdfast.design.design import Design, make_design
 from holdfast.model.component import Context
 from holdfast.model.contract import Releases
+from holdfast.model.member import Member
 from holdfast.model.parts import File, Once, Part
 from holdfast.model.restore import Prepared
 from holdfast.runner.errors import RunError
@@ -20,11 +21,11 @@ from test_converge import Lab
 from toys import TOYS, spec
 
 
-def migrating(lab: Lab, release: str) -> None:
+def migrating(lab: Lab, release: str, reads: tuple[str, ...] = ()) -> None:
     """Have the store's members share a migration for each release."""
 
     def build(context: Context) -> tuple[Part, ...]:
-        once = Once(release, ("migrate", release), unless=("known", release), mark=("mark", release))
+        once = Once(release, ("migrate", release), unless=("known", release), mark=("mark", release), reads=reads)
         return (*TOYS["store"].build(context), once, File(f"/etc/{release}", "what it needs"))
 
     lab.toys = TOYS | {"store": replace(TOYS["store"], build=build)}
@@ -67,6 +68,17 @@ def test_whoever_does_it_stays_in_use_and_has_what_it_needs(lab: Lab) -> None:
     a = lab.machines["a"].done
     assert a[:2] == ["file:/etc/second", "migrate second"]
     assert a.index("migrate second") < min(a.index(each) for each in a if "drain" in each)
+
+
+def test_a_file_of_a_unit_comes_first_if_it_is_read_and_the_restart_later(lab: Lab) -> None:
+    lab.apply()
+    parts, a = make_design(spec(), TOYS).parts[Member("store", "a")], lab.machines["a"]
+    path = next(each.path for each in parts if isinstance(each, File) and each.unit)
+    migrating(lab, "second", (path,))
+    a.done.clear()
+    a.owes_after[f"file:{path}"] = "store.service"
+    lab.apply(spec(size=11))
+    assert a.done.index(f"file:{path}") < a.done.index("migrate second") < a.done.index("unit:store.service")
 
 
 def test_nobody_changes_when_it_fails(lab: Lab) -> None:

@@ -11,7 +11,7 @@ import pytest
 from holdfast.audit.access import unlisted_keys
 from holdfast.components.base.service import operators
 from holdfast.model.fields import WordError
-from holdfast.model.spec import Ssh
+from holdfast.model.ssh import Ssh
 from holdfast.model.ssh_keys import public_key
 from holdfast.runner.onhost.audit import key_of
 from holdfast.wire import ssh

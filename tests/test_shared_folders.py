@@ -3,29 +3,33 @@
 import json
 import os
 import subprocess
+import sys
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
 import pytest
 
+from holdfast.components.app.service import sharing
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service.healing import INDEX, index_marked
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
-from holdfast.model.folders import owner
+from holdfast.host.errors import Failed
+from holdfast.model.folders import owner, shared
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
 from holdfast.model.probes import Output, State
 from holdfast.model.spec import Spec
 from holdfast.model.terms import KeptFilesTerms
+from holdfast.moving.uploads import upload_folders
 
 TEXT = """\
 name: shop
 hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3, d: 10.5.0.4}
 layers:
-  app: {source: app, command: app, hosts: [b, d], files: [uploads, keys]}
+  app: {source: app, command: app, hosts: [b, d], files: [uploads, keys], local: [keys]}
   uploads: {kind: files, hosts: [a, b, c]}
   backup: {to: [{hosts: [a]}]}
 """
@@ -58,10 +62,11 @@ def test_the_application_starts_when_its_folder_is_there(design: Design) -> None
 
 
 def test_a_php_site_finds_it_among_its_own_files() -> None:
-    text = TEXT.replace("command: app", "php: .").replace("[uploads, keys]", "[wp-content/uploads, cache]")
+    text = TEXT.replace("command: app", "php: .").replace("[uploads, keys]", "[wp-content/uploads, a/b, keys]")
     unit = text_of(make_design(spec(text)), Member("app", "d"), "/etc/systemd/system/app.service")
     assert "BindPaths=/srv/files/uploads/app:/opt/holdfast/app/current/wp-content/uploads\n" in unit
-    assert "BindPaths=-/run/app-folders/app/cache.d:/opt/holdfast/app/current/cache\n" in unit
+    assert "BindPaths=/srv/files/uploads/app+a+b:/opt/holdfast/app/current/a/b\n" in unit
+    assert "BindPaths=-/run/app-folders/app/keys.d:/opt/holdfast/app/current/keys\n" in unit
     assert "PartOf=holdfast-files.service\n" in unit, "it sees what is mounted anew"
 
 
@@ -74,7 +79,7 @@ def test_a_shared_folder_is_saved_by_one_host_and_all_others_by_each(design: Des
         if isinstance(offer.terms, KeptFilesTerms)
     }
     assert saved == {"b": (own, "/srv/files/uploads/app"), "d": (own,)}
-    alone = make_design(spec(TEXT.replace(", keys", "")))
+    alone = make_design(spec(TEXT.replace(", keys], local: [keys", "")))
     kept = {each.host: alone.contexts[each].bound(KeptFilesTerms) for each in alone.of("restic")}
     uploads = ("/srv/files/uploads/app",)
     found = {
@@ -95,13 +100,10 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
     [
         ("[a, b, c]}", "[a, b]}", "three hosts keep the files of uploads, and it has 2"),
         (", hosts: [a, b, c]", "", "three hosts keep the files of uploads, and it has 4"),
-        ("files: [uploads, keys]", "files: [upload]", "no application uses the folder uploads"),
+        ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
-        (
-            "[uploads, keys]",
-            "[uploads, old/uploads]",
-            "uploads and old/uploads would both be the shared folder uploads",
-        ),
+        ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old lies in the shared folder uploads"),
+        ("local: [keys]", "local: [key]", "key is not among the folders under files"),
     ],
 )
 def test_what_cannot_be_shared_safely_is_refused(before: str, after: str, message: str) -> None:
@@ -168,23 +170,77 @@ def place(tmp_path: Path) -> Path:
 
 
 def lead(design: Design, place: Path, *command: str) -> "subprocess.CompletedProcess[str]":
-    """Run the program that leads to the shared folder, here."""
+    """Run the program that leads to the shared folder, here; without a command, all that the unit runs first."""
     text = text_of(design, Member("app", "d"), "/usr/local/lib/holdfast/app-folders")
+    unit = text_of(design, Member("app", "d"), "/etc/systemd/system/app.service")
+    text += next(line.partition("=")[2] for line in unit.splitlines() if "app-sharing" in line)
+    text = text.replace("/usr/local/lib/holdfast/app-sharing", f"{sys.executable} -m {sharing.__name__}")
     text = text.replace("/srv/files/uploads/app", str(place / "shared")).replace("/var/lib/app", str(place / "own"))
     return subprocess.run(["sh", "-c", text, "folders", *command], capture_output=True, text=True, check=False)
 
 
 def test_the_application_finds_the_shared_folder_where_its_own_was(design: Design, place: Path) -> None:
-    (place / "own/uploads").mkdir()
+    own = place / "own/uploads"
     for _ in range(2):
         assert lead(design, place, "echo", "went on").stdout == "went on\n"
-        assert (place / "own/uploads").readlink() == place / "shared"
+        assert own.readlink() == place / "shared"
+    own.unlink()
+    own.mkdir()
+    assert lead(design, place).stderr == ""
+    assert [each.readlink() for each in own.parent.iterdir()] == [place / "shared"]
 
 
-def test_files_that_one_host_has_are_never_hidden(design: Design, place: Path) -> None:
-    (place / "own/uploads").mkdir()
-    (place / "own/uploads/old").touch()
-    done = lead(design, place, "echo", "went on")
-    assert (done.returncode, done.stdout) == (1, "")
-    assert "has files of this host alone" in done.stderr
-    assert (place / "own/uploads/old").exists()
+def test_before_release_finds_the_way_to_the_folder_in_a_first_apply(design: Design) -> None:
+    """Files that a unit reads come after it."""
+    files = (part for part in design.parts[Member("app", "d")] if isinstance(part, File))
+    assert [each.unit for each in files if each.path.endswith("/app-folders")] == [""]
+
+
+def write(path: Path, text: str, changed_s: int = 0) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    os.utime(path, (changed_s, changed_s))
+
+
+def test_files_that_one_host_has_are_shared_at_its_start_and_none_is_lost(
+    design: Design, place: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    own, everywhere = place / "own/uploads", place / "shared"
+    for name, changed_s in {"may/only": 1, "newer": 3, "older": 1}.items():
+        write(own / name, "mine", changed_s)
+    for name in ("newer", "older"):
+        write(everywhere / name, "theirs", 2)
+    assert lead(design, place, "true").returncode == 0
+    assert not own.is_symlink(), "beside a command the application may still write there"
+    assert lead(design, place).stderr == ""
+    assert own.readlink() == everywhere
+    assert [(own / name).read_text() for name in ("may/only", "newer", "older")] == ["mine", "mine", "theirs"]
+    assert (place / "own/uploads.before-sharing/older").read_text() == "mine"
+    for _ in range(2):
+        sharing.main("tell", str(own))
+    assert capsys.readouterr().out.count("different files under 2 of its names, such as newer") == 1
+
+
+def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
+    write(place / "own/uploads/deep/any-name", "SQLite format 3".ljust(4096, "\0"))
+    with pytest.raises(Failed, match="any-name is an SQLite database"):
+        sharing.check(place / "own/uploads", place / "shared")
+    assert lead(design, place).returncode == 1
+    assert not any((place / "shared").iterdir())
+
+
+def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
+    """Of two folders that are called like the layer, the first one has the plain name."""
+    both = spec(TEXT.replace("[uploads, keys]", "[uploads, old/uploads, keys]"))
+    assert list(shared(both, both.layers["app"]).values()) == [
+        f"/srv/files/uploads/app{end}" for end in ("", "+old+uploads")
+    ]
+    write(place / "shared/picture", "")
+    (place / "own/uploads").symlink_to(place / "shared")
+    sharing.check(place / "own/uploads", place / "shared")
+    with pytest.raises(Failed, match="former order"):
+        sharing.check(place / "own/uploads", place / "other")
+
+
+def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
+    assert {each.folder for each in upload_folders(design, "app", "")} == {"uploads"}

@@ -71,7 +71,7 @@ LODGERS = {
     "sentinel": "valkey",
 }
 # Names of components that are ordinary words or words of the spec: these may be said anywhere.
-ORDINARY = {"app", "base", "pki", "firewall", "hardware", "watcher", "wireguard"}
+ORDINARY = {"app", "base", "pki", "firewall", "hardware", "staging", "watcher", "wireguard"}
 # Words said outside their home that are tolerated, each with its reason.
 SAID_OUTSIDE = {
     # Debian's package would make a database of its own while the image is built, before any design is applied.
@@ -154,6 +154,8 @@ def test_no_component_imports_another() -> None:
             f"{each.source}:{each.line} imports {each.target}"
             for each in wrong
             if component_of(each.source) != component_of(each.target)
+            # A staging copy is an application, and must be built as one is.
+            if (component_of(each.source), component_of(each.target)) != ("staging", "app")
         ),
         "components meet in kinds, so that one can be added or taken away without touching another",
     )
@@ -201,8 +203,8 @@ def test_an_engine_is_named_in_its_own_folder_only() -> None:
 
 
 def test_core_never_asks_for_a_component_by_its_name() -> None:
-    # These two are keys of the cluster file as well.
-    names = ORDINARY - {"app", "wireguard"}
+    # These are keys of the cluster file, or verbs, as well.
+    names = ORDINARY - {"app", "staging", "wireguard"}
     must_be_empty(
         (
             f"{house.name(path)}:{line} has the string {text!r}"

@@ -8,8 +8,9 @@ from holdfast.model.contract import Component, Leading
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Effect, File, Package, Part, Secret, Step, Unit, value
 from holdfast.model.probes import Output, Probe, Reading, State
-from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec, Ssh
+from holdfast.model.spec import Durability, Host, Layer, Options, Promises, Spec
 from holdfast.model.sql import HttpCheck, SqlDialect, SqlTerms
+from holdfast.model.ssh import Ssh
 from holdfast.model.task import Task, leaves
 from holdfast.model.terms import EntryTerms
 
@@ -68,6 +69,7 @@ SQL = SqlTerms(
     account="app",
     secrets="store",
     dialect=DIALECT,
+    relay="",
 )
 STORE = Component(
     name="store",

@@ -11,12 +11,14 @@ from typing import Protocol, runtime_checkable
 
 import pytest
 
+from lab.agency import agency
 from lab.cluster import NEVER, LabCluster, cluster, shared_cluster
 from lab.engines import Database, database, engine, for_another_engine
 from lab.measurements import FIGURES, Measured, measured, table
+from lab.programs import programs
 from patience import PATIENCE, UNJUDGED, LateError
 
-__all__ = ["cluster", "database", "engine", "measured", "shared_cluster"]
+__all__ = ["agency", "cluster", "database", "engine", "measured", "programs", "shared_cluster"]
 
 
 @runtime_checkable

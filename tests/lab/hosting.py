@@ -26,6 +26,7 @@ layers:
     php: .
     domains: [{SHOP}]
     files: [uploads, scratch, var/cache]
+    local: [scratch, var/cache]
     before_release: "true"
     environment: {{PHP_CHILDREN: {CHILDREN}}}
   wiki: {{kind: app, source: hosted, php: ., domains: [{WIKI}], files: [uploads]}}

@@ -1,6 +1,7 @@
 """An old site moves in: the shop's own database as a dump, into the running shop."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -18,7 +19,7 @@ def ask(cluster: LabCluster, question: str) -> str:
 
 
 @pytest.mark.long
-def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster) -> None:
+def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster, tmp_path: Path) -> None:
     """What fails at its last line leaves the shop as it was. Whoever owned the tables, the application does now."""
     ask(cluster, "CREATE TABLE old_notes AS SELECT n AS id, 'a;' || n AS text FROM generate_series(1, 5000) n")
     text = cluster.inside(cluster.leader("postgres"), "runuser", "-u", "postgres", "--", "pg_dump", "app")
@@ -28,6 +29,7 @@ def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster) -> None:
     ask(cluster, "INSERT INTO old_notes VALUES (0, 'written after the dump')")
     dump.write_text(text.replace(END, f"SELECT 1 / 0;\n{END}"))
     assert "division by zero" in cluster.holdfast("import", str(dump), "-y", "--replace", expect=1).stderr
+    assert "division by zero" in cluster.holdfast("import", str(dump), "--plan", expect=1).stderr
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5001"
     dump.write_text(text)
     cluster.holdfast("import", str(dump), "-y", "--replace")
@@ -35,5 +37,9 @@ def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster) -> None:
     assert ask(cluster, "SELECT tableowner FROM pg_tables WHERE tablename = 'old_notes'") == "app"
     timed = json.loads(max(cluster.folder.glob(".holdfast/runs/*/import.json")).read_text())["dump"]
     assert (timed["size_bytes"], timed["took_s"] > 0) == (dump.stat().st_size, True)
+    cluster.holdfast("export", str(tmp_path))
+    ask(cluster, "TRUNCATE old_notes")
+    cluster.holdfast("import", str(tmp_path / "database.sql.gz"), "-y", "--replace")
+    assert ask(cluster, "SELECT count(*) FROM old_notes") == "5000"
     ask(cluster, "DROP TABLE old_notes")
     cluster.healthy()

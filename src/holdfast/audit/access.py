@@ -6,7 +6,7 @@ from holdfast.audit.facts import Account, Facts, Key
 from holdfast.audit.result import AuditFinding, Check, Login, Severity, Unknown
 from holdfast.design.design import Design
 from holdfast.model.parts import File, values_in
-from holdfast.model.spec import Ssh
+from holdfast.model.ssh import Ssh
 from holdfast.model.ssh_keys import fingerprint
 from holdfast.model.warnings import KEYS_ONLY, PASSWORD_LOGIN
 

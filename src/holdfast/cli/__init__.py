@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from holdfast import __version__
-from holdfast.cli.verbs import VerbGroup
+from holdfast.cli.dispatch import VerbGroup
 
 app = typer.Typer(
     name="holdfast",

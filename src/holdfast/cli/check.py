@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,9 +14,10 @@ from holdfast.design.design import Design, plain
 from holdfast.design.errors import SourceError
 from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
-from holdfast.design.load import explain, tree_of, weaknesses
+from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, explain, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
 from holdfast.model.spec import Finding
+from holdfast.model.tree import Tree
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
 from holdfast.views.text import counted
@@ -32,7 +34,7 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    found = (*weaknesses(file, spec), *site_findings(design), *_in_sources(file, design))
+    found = (*weaknesses(file, spec), *site_findings(design), *source_findings(file, design))
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -61,10 +63,20 @@ def check(
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
 
 
-def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
+def source_findings(file: Path, design: Design) -> Iterator[Finding]:
+    """Yield what the files of the applications show will go wrong, each with its place and its cure."""
     spec = design.spec
     for name, source in spec.sources.items():
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses
         # Once there is a release, the folder need not be on this computer.
         with suppress(SourceError, OSError):
-            yield from weaknesses_of(spec.layers[name], (each[0] for each in tree_of(file, spec, source)))
+            names = tuple(each for each, _, mode in tree_of(file, spec, source) if mode != LINK_MODE)
+            read = partial(_beginning, file.resolve().parent / source.path)
+            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read))
+
+
+def _beginning(root: Path, name: str) -> str:
+    """Return the text of a file, or as much of it as code ever has."""
+    with suppress(OSError), (root / name).open("rb") as file:
+        return file.read(MAX_FILE_BYTES).decode(errors="replace")
+    return ""

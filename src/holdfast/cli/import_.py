@@ -3,7 +3,7 @@
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import show_and_perform
+from holdfast.cli.changes import apply_plan, show_and_perform
 from holdfast.cli.common import (
     CLUSTER_FILE,
     AppOption,
@@ -20,21 +20,26 @@ from holdfast.cli.common import (
     application,
     authority_file,
     cluster_of,
+    open_cluster,
     open_design,
     without_standby,
 )
 from holdfast.cli.measurements import move_of, records
 from holdfast.cli.progress import Progress
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
+from holdfast.design.design import Design
 from holdfast.design.planning.saved_answers import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
+from holdfast.model.spec import SiteOptions
+from holdfast.model.terms import HttpTerms
 from holdfast.moving.database import (
     Database,
+    Loaded,
     contents_of,
     converse,
-    counts,
     database_of,
+    has_database,
     load,
     open_session,
     require_room,
@@ -49,6 +54,7 @@ from holdfast.moving.uploads import (
     packed,
     room_bytes,
     send,
+    spread,
     upload_folders,
 )
 from holdfast.runner import authority
@@ -57,6 +63,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.operation import Operation, back_up
 from holdfast.runner.runs import RESULTS, recorded
+from holdfast.runner.transition import read_layout
+from holdfast.runner.vault import FOLDER
 from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
 from holdfast.views.report.markdown import folded
@@ -89,13 +97,26 @@ class Files:
     places: tuple[UploadFolder, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class Present:
+    """What an import would replace, in words. ``blocks``: queries on those tables would wait for it."""
+
+    tables: str
+    folders: tuple[str, ...]
+    blocks: bool
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """One sentence for the database, and one for each folder."""
+        return tuple(filter(None, (self.tables, *self.folders)))
+
+
 @dataclass(slots=True)
 class Arrived:
-    """What is there afterwards, and how long each part took. ``refused``: what the database would not take."""
+    """What is there afterwards, and how long each part took. ``files``: sent and there, by place."""
 
-    rows: Mapping[str, int | None] = field(default_factory=dict)
-    refused: tuple[str, ...] = ()
-    files: dict[str, Size] = field(default_factory=dict)
+    loaded: Loaded = field(default_factory=lambda: Loaded({}))
+    files: dict[str, tuple[Size, Size]] = field(default_factory=dict)
     dump_s: float = 0.0
     files_s: float = 0.0
 
@@ -111,43 +132,97 @@ def import_(
     app: AppOption = "",
     replace: Annotated[bool, typer.Option("--replace", help="Overwrite the existing data, which is lost.")] = False,
     plan: Annotated[
-        bool, typer.Option("--plan", help="Only print the plan of the move: steps, expected outage, the way back.")
+        bool, typer.Option("--plan", help="Only print the plan of the move, and try the dump beside the real data.")
     ] = False,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
     """Import an existing site's database and uploads into an application: each completely or not at all.
 
-    It reads the whole dump first, shows what is in it, and asks. Afterwards it counts the rows and files.
+    It reads the whole dump first, shows what is in it, and asks. It counts the rows and files that arrive, and then
+    opens an application that is closed_until_import.
     """
     if not (dump or files or plan):
         raise UsageError("nothing to import. Give a DUMP or --files FOLDER; holdfast import --plan shows the steps")
     design = open_design(file)
     layer = application(file, design.spec, app)
     # First what costs no time to find out.
-    database, places = dump and database_of(design, layer), upload_folders(design, layer, into) if files else ()
-    data = _read(dump, database) if dump and database else None
-    found = Files(_examine(files, places[0].folder), places) if files else None
-    sizes = (data.dump.stat().st_size if data else 0, found.old.size.size_bytes if found else 0)
-    if plan:
-        answers = load_answers(file) if len(design.spec.of_kind("app")) == 1 else None
-        typer.echo(folded(move_plan(design, layer, move_of(layer, records(file), answers, sizes))), nl=False)
+    database = dump and database_of(design, layer)
+    found = _files(design, layer, files, into) if files else ()
+    data = read_dump(dump, database) if dump and database else None
+    if not plan:
+        bring(cluster_of(file, design), layer, data, found, replace, yes)
         return
-    cluster = cluster_of(file, design)
-    has_tables = asyncio.run(_look(cluster, data, found, replace))
+    answers = load_answers(file) if len(design.spec.of_kind("app")) == 1 else None
+    move = move_of(layer, records(file), answers, _sizes(data, found))
+    typer.echo(folded(move_plan(design, layer, move)), nl=False)
+    if data or found:
+        _try(file, design, data, found)
+
+
+def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files], replace: bool, yes: bool) -> None:
+    """Ask, import, and open the application. Raises UsageError, DumpError, RunError and WireError."""
+    design = cluster.design
+    there = asyncio.run(_look(cluster, data, files))
+    if there.words and not replace:
+        raise UsageError("\n".join((*there.words, "nothing was changed; --replace overwrites all of this")))
+    for each in there.words:
+        say(f"{each}: they will be deleted")
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
-    with under_way(ALL_OR_NOTHING), recorded(file, COMMAND, design.digest) as run:
-        if data and has_tables and design.spec.of_kind("backup"):
+    with under_way(ALL_OR_NOTHING), recorded(cluster.file, COMMAND, design.digest) as run:
+        if data and there.tables and design.spec.of_kind("backup"):
             _back_up_data(without_standby(cluster), data.database.layer)
         arrived = asyncio.run(_bring_data(cluster, data, replace)) if data else Arrived()
-        if found:
-            if replace and design.spec.of_kind("backup"):
-                _back_up_files(without_standby(cluster), layer)
-            asyncio.run(_bring_files(cluster, found, arrived))
-        _tell(data, found, arrived)
-        parts = zip(("dump", "files"), sizes, (arrived.dump_s, arrived.files_s), strict=True)
+        if there.folders and design.spec.of_kind("backup"):
+            _back_up_files(without_standby(cluster), layer)
+        for one in files:
+            asyncio.run(_bring_files(cluster, one, arrived))
+        _tell(data, arrived)
+        parts = zip(("dump", "files"), _sizes(data, files), (arrived.dump_s, arrived.files_s), strict=True)
         timed = {part: {"size_bytes": size, "took_s": took_s} for part, size, took_s in parts if size}
         run.write(RESULTS[COMMAND], {"schema_version": 1, "application": layer, **timed})
+    if is_closed(design, layer):
+        if data or not has_database(design, layer):
+            _open(cluster, layer, yes)
+        else:
+            say(f"{layer} stays closed until its database is imported")
+    say("done: everything was imported. Next: check the site")
+
+
+def is_closed(design: Design, layer: str) -> bool:
+    """Tell whether an application keeps visitors out until its import."""
+    offers = design.declarations[design.of(design.serving(layer))[0]].offers
+    return any(isinstance(each.terms, HttpTerms) and each.terms.closed for each in offers)
+
+
+def _open(cluster: Cluster, layer: str, yes: bool) -> None:
+    cluster.vault.note_import(layer)
+    cluster.vault.save()
+    say(f"opening {layer} to visitors; if this stops, holdfast apply does it")
+    opened = open_cluster(cluster.file)
+    apply_plan(opened, asyncio.run(opened.plan()), yes, diffs=False)
+
+
+def _try(file: Path, design: Design, data: Data | None, files: Sequence[Files]) -> None:
+    """Do all that an import would, but put nothing in place. Raises what it would."""
+    if read_layout(file.resolve().parent / FOLDER) is None:
+        say("Only the database can tell whether it takes every statement: run this again after holdfast apply")
+        return
+    cluster = cluster_of(file, design)
+    there = asyncio.run(_look(cluster, data, files))
+    for each in there.words:
+        say(f"{each}: the import needs --replace")
+    if data and there.blocks:
+        say("the dump was not tried: queries on the present tables would have to wait for it")
+    elif data:
+        with under_way("the application's data was not changed"):
+            loaded = asyncio.run(_bring_data(cluster, data, bool(there.tables), trial=True)).loaded
+        _tell(data, Arrived(loaded))
+        say("the database took the whole dump in a trial, which is removed again")
+
+
+def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
+    return data.dump.stat().st_size if data else 0, sum(each.old.size.size_bytes for each in files)
 
 
 def _back_up_data(cluster: Cluster, layer: str) -> None:
@@ -170,7 +245,8 @@ def _back_up_files(cluster: Cluster, layer: str) -> None:
     say(f"the present files are in the backups: holdfast restore --layer {layer} --to {moment}")
 
 
-def _read(dump: Path, database: Database) -> Data:
+def read_dump(dump: Path, database: Database) -> Data:
+    """Read a whole dump, and say what is in it. Raises DumpError."""
     begun_s = time.monotonic()
     with _pace("reading the dump", dump.stat().st_size) as heard:
         contents = contents_of(InputFile(dump, heard), database)
@@ -179,12 +255,21 @@ def _read(dump: Path, database: Database) -> Data:
     return Data(dump, contents, database, time.monotonic() - begun_s)
 
 
-def _examine(path: Path, folder: str) -> OldUploads:
-    old = examine(path, folder)
-    say(f"{path}: {counted(old.size.files, 'file')}" + (f" below {'/'.join(old.prefix)}" if old.prefix else ""))
+def _files(design: Design, layer: str, path: Path, into: str) -> tuple[Files, ...]:
+    """Return the files for each folder that is meant. Raises UsageError when that is not clear."""
+    known = SiteOptions.of(design.spec.layers[layer]).files
+    if known[1:] and not into and (found := spread(path, known)):
+        return tuple(files_for(design, layer, folder, old) for folder, old in found.items())
+    folder = upload_folders(design, layer, into)[0].folder
+    return (files_for(design, layer, folder, examine(path, folder)),)
+
+
+def files_for(design: Design, layer: str, folder: str, old: OldUploads) -> Files:
+    """Return files with their places, and say how many they are."""
+    say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
     if old.links:
         say(f"left out, as links or special files: {listed(old.links)}")
-    return old
+    return Files(old, upload_folders(design, layer, folder))
 
 
 @contextmanager
@@ -215,34 +300,26 @@ async def _session(cluster: Cluster, fleet: Fleet, database: Database) -> AsyncI
         await session.close()
 
 
-async def _look(cluster: Cluster, data: Data | None, files: Files | None, replace: bool) -> bool:
-    """Say what will be replaced; return whether tables are among it.
-
-    Raises UsageError when something is there and nobody said that it may go, RunError when the files do not fit.
-    """
-    tables: Sequence[str] = ()
-    there, sizes = [], dict[UploadFolder, Size]()
+async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> Present:
+    """Return what would be replaced. Raises DumpError or RunError when the new does not fit beside it."""
+    tables, folders, blocks = "", list[str](), False
     async with cluster.undisturbed(COMMAND) as fleet:
         if data:
-            await require_room(fleet, data.database, data.contents.size_bytes)
-            async with _session(cluster, fleet, data.database) as session:
-                tables = await converse(session, data.database.dumps.present(data.database.name))
-            if tables:
-                which = f"{counted(len(tables), 'table')} of {data.database.layer} ({listed(tables)})"
-                there.append(f"database {data.database.name} has {which}")
-        if files:
+            database = data.database
+            await require_room(fleet, database, data.contents.size_bytes)
+            async with _session(cluster, fleet, database) as session:
+                if names := await converse(session, database.dumps.present(database.name)):
+                    which = f"{counted(len(names), 'table')} of {database.layer} ({listed(names)})"
+                    tables = f"database {database.name} has {which}"
+                    blocks = await converse(session, database.dumps.blocks()) if database.dumps.blocks else False
+        for one in files:
             # Room first: looking writes a mark, which a full disk would refuse with a less helpful error.
-            for place in (each for each in files.places if each.member.host in fleet.wires):
-                _require_room(place, files.old.size.size_bytes, await room_bytes(fleet, place))
-            sizes = await look(fleet, files.places)
-    for place, size in sizes.items():
-        if size.files:
-            there.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
-    if there and not replace:
-        raise UsageError("\n".join((*there, "nothing was changed; --replace overwrites all of this")))
-    for each in there:
-        say(f"{each}: they will be deleted")
-    return bool(tables)
+            for place in (each for each in one.places if each.member.host in fleet.wires):
+                _require_room(place, _sizes(None, files)[1], await room_bytes(fleet, place))
+            for place, size in (await look(fleet, one.places)).items():
+                if size.files:
+                    folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
+    return Present(tables, tuple(folders), blocks)
 
 
 def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
@@ -254,14 +331,28 @@ def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> No
         )
 
 
-async def _bring_data(cluster: Cluster, data: Data, replace: bool) -> Arrived:
+async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool = False) -> Arrived:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s = time.monotonic()
-        refused = await _load(cluster, fleet, data, replace)
-        say("counting the rows")
-        async with _session(cluster, fleet, data.database) as session:
-            rows = await counts(session, data.database, data.contents)
-    return Arrived(rows, refused, dump_s=data.read_s + time.monotonic() - begun_s)
+        try:
+            with _pace("loading the dump", data.dump.stat().st_size) as heard:
+                async with _session(cluster, fleet, data.database) as session:
+                    source = InputFile(data.dump, heard)
+                    loaded = await load(session, source, data.database, data.contents.rows, replace, trial)
+        except BaseException:
+            await _clean(cluster, fleet, data.database)
+            raise
+        if trial:
+            await _clean(cluster, fleet, data.database)
+    return Arrived(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
+
+
+async def _clean(cluster: Cluster, fleet: Fleet, database: Database) -> None:
+    if clean := database.dumps.clean:
+        # Without the database it stays until the next import, and only takes room.
+        with suppress(WireError, DumpError, TimeoutError):
+            async with asyncio.timeout(CLEAN_S), _session(cluster, fleet, database) as session:
+                await converse(session, clean(database.name))
 
 
 async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
@@ -270,31 +361,21 @@ async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None
         for place in await look(fleet, files.places):
             host = place.member.host
             with _pace(f"files to {host}", files.old.size.size_bytes) as heard:
-                arrived.files[host] = await send(fleet.wires[host], place, packed(files.old, heard))
-        arrived.files_s = time.monotonic() - begun_s
+                there = await send(fleet.wires[host], place, packed(files.old, heard))
+            arrived.files[f"in {place.folder} on {host}"] = files.old.size, there
+        arrived.files_s += time.monotonic() - begun_s
 
 
-async def _load(cluster: Cluster, fleet: Fleet, data: Data, replace: bool) -> tuple[str, ...]:
-    try:
-        with _pace("loading the dump", data.dump.stat().st_size) as heard:
-            async with _session(cluster, fleet, data.database) as session:
-                return await load(session, InputFile(data.dump, heard), data.database, replace)
-    except BaseException:
-        if clean := data.database.dumps.clean:
-            # Without the database it stays until the next import, and only takes room.
-            with suppress(WireError, DumpError, TimeoutError):
-                async with asyncio.timeout(CLEAN_S), _session(cluster, fleet, data.database) as session:
-                    await converse(session, clean(data.database.name))
-        raise
-
-
-def _tell(data: Data | None, files: Files | None, arrived: Arrived) -> None:
+def _tell(data: Data | None, arrived: Arrived) -> None:
     """Say what has arrived. Raises RunError when that is not all."""
-    sent = files.old.size if files else Size()
-    show(arrival_lines(data.contents if data else None, arrived.rows, arrived.files, sent))
-    for each in arrived.refused:
+    in_dump, counts = data.contents.rows if data else {}, arrived.loaded.rows
+    sent = {table: rows for table, rows in in_dump.items() if table in counts}
+    show(arrival_lines(Contents(sent) if data else None, counts, arrived.files))
+    for table in (each for each in in_dump if in_dump[each] and each not in counts):
+        say(f"left out, as the table belongs to an extension: {counted(in_dump[table], 'row')} of {table}")
+    for each in arrived.loaded.refused:
         say(f"the database rejected this statement, and imported the rest: {each}")
-    same = not data or data.contents.rows == arrived.rows
-    if not same or any(size != sent for size in arrived.files.values()):
+    if sent != counts:
+        raise RunError("the tables have other numbers of rows than the dump; do its triggers add or remove some?")
+    if any(size != there for size, there in arrived.files.values()):
         raise RunError("the counts differ from what was sent; is the application writing already?")
-    say("done: everything was imported. Next: check the site")

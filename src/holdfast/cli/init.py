@@ -77,7 +77,7 @@ def init(
     If Holdfast does not fit, it says why and what would, and exits with 7. Your answers are kept in answers.yaml:
     change them and run it again. A cluster file that you have edited or applied is never overwritten.
     """
-    named = _servers(servers or (), vip, standby or ())
+    named = named_servers(servers or (), vip, standby or ())
     wanted = _answers(file, answers, answer or ())
     if ask or (not (wanted or named or file.exists()) and sys.stdin.isatty()):
         wanted = interview(dict(wanted.given) if wanted else {})
@@ -85,7 +85,7 @@ def init(
     if (own and named) or (file.exists() and not wanted):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not wanted:
-        _write(file, first_file(_cluster_name(file), named or lab_servers(FEWEST)), named)
+        _write(file, first_file(cluster_name(file), named or lab_servers(FEWEST)), named)
         return
     _keep(file, wanted)
     if own:
@@ -94,7 +94,7 @@ def init(
         named = _suited(named, wanted) if named else _as_before(file, wanted)
         prices = load_prices(file)
         with _of_these_servers():
-            found, text = propose(wanted, prices, _cluster_name(file), named)
+            found, text = propose(wanted, prices, cluster_name(file), named)
     show(proposal_lines(found))
     say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init.")
     if text:
@@ -167,7 +167,7 @@ def _of_these_servers() -> Iterator[None]:
         ) from error
 
 
-def _servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:
+def named_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:
     """Return the servers of the command line. Those without a name get the names of a lab's machines."""
     if not hosts:
         if vip or standby:
@@ -226,7 +226,7 @@ def _suited(servers: Servers, wanted: Answers) -> Servers:
     return servers
 
 
-def _cluster_name(file: Path) -> str:
+def cluster_name(file: Path) -> str:
     """Return the name of a file's folder, as a cluster can have it."""
     name = re.sub("[^a-z0-9]+", "-", file.resolve().parent.name.lower()).strip("-0123456789")[:31]
     return name if re.fullmatch(CLUSTER_NAME, name) else "shop"

@@ -21,7 +21,7 @@ from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
 from holdfast.runner.transition import forget_layout
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, private_folder
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
 from holdfast.wire.client import asyncssh
 
 NameArgument = Annotated[str, typer.Argument(help="The host's name in the cluster file.")]
@@ -90,6 +90,12 @@ def lab_down(file: FileOption = CLUSTER_FILE) -> None:
     """Remove every machine of the lab and every trace of it; the image cache stays."""
     with under_way("run holdfast lab down again to continue"):
         lab_of(file, open_design(file)).down()
+    # The data went with the machines. Without a lab's key, the notes are about real servers, which must stay open.
+    if _key_file(file).exists():
+        vault = Vault.beside(file)
+        vault.forget_imports()
+        if vault.changed:
+            vault.save()
     # Real servers may come next: they have other host keys, and know nothing of the lab's own key.
     for path in (_key_file(file), file.resolve().parent / FOLDER / "known_hosts.json"):
         path.unlink(missing_ok=True)

@@ -49,8 +49,12 @@ def release(
 
     When the new release fails or does not become healthy, the one before comes back by itself.
     """
-    if context.invoked_subcommand:
-        return
+    if not context.invoked_subcommand:
+        release_source(file, name, yes, timeout_s)
+
+
+def release_source(file: Path, name: str, yes: bool, timeout_s: float) -> None:
+    """Show, ask, and put live what lies in an application's source directory now."""
     spec = load(file)
     source = _source(file, spec, name)
     found = replace(source, digest=release_of(file, spec, source))

@@ -175,7 +175,7 @@ def _restore_files(
 def _restore_beside(
     cluster: Cluster, engine: str, command: str, target: RecoveryTarget, readings: Mapping[Member, Reading], yes: bool
 ) -> None:
-    _refuse_unfinished(target)
+    refuse_unfinished(target)
     copy = open_copy(cluster.design, engine, target, datetime.now(UTC), readings, cluster.without)
     say(f"the copy is of {described(target)}")
     show(step_lines(copy.task))
@@ -194,13 +194,14 @@ def _restore_part(
     fits: tuple[MatchRelease, ...],
     yes: bool,
 ) -> None:
-    _refuse_unfinished(target)
+    refuse_unfinished(target)
     task = restore_part(cluster.design, engine, target, part, datetime.now(UTC), readings)
     say(f"as it was at {described(target)}")
     show_and_perform(cluster, Operation(command, (task, *fits)), yes)
 
 
-def _refuse_unfinished(target: RecoveryTarget) -> None:
+def refuse_unfinished(target: RecoveryTarget) -> None:
+    """Raise RunError while a restore of the whole database has not ended."""
     if not target.arguments:
         raise RunError("a restore is unfinished: run the same command again, or abandon it with --undo")
 

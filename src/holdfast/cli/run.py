@@ -23,11 +23,11 @@ def run(
     design = open_design(file)
     cluster = cluster_of(file, design)
     layer = application(file, design.spec, app)
-    code = asyncio.run(_as_application(cluster, design.serving(layer), tuple(command)))
+    code = asyncio.run(run_as(cluster, design.serving(layer), tuple(command)))
     raise typer.Exit(code)
 
 
-async def _as_application(cluster: Cluster, component: str, words: tuple[str, ...]) -> int:
+async def run_as(cluster: Cluster, component: str, words: tuple[str, ...]) -> int:
     """Run a command on a host of an application; return its exit code. Raises RunError."""
     async with as_application(cluster, component) as (wire, argv):
         code = await follow(wire, argv(words), lambda lines: typer.echo("\n".join(lines)) if lines else None)

@@ -29,6 +29,8 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
     if not document.sites:
         yield from misplaced(network, document.network is not None, addresses)
+    if document.mail and bool(document.mail.user) != bool(document.mail.password):
+        yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")
     if document.promises.rpo == 0 and document.promises.durability is Durability.PERFORMANCE:
         message = "rpo 0 contradicts durability performance, which may lose the last commits at a failover"
         yield FieldError(("promises", "rpo"), message, "remove rpo, or choose durability availability or protection")

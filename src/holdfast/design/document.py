@@ -9,6 +9,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, ConfigDict, Discriminator, Field, PlainValidator, Tag, WithJsonSchema
 
 from holdfast.model.fields import DOMAIN, Address, Section, WordError, matching, shown
+from holdfast.model.mail import MailService
 from holdfast.model.spec import Durability, SitePromises
 from holdfast.model.ssh_keys import public_key
 
@@ -334,6 +335,7 @@ class Document(Section):
         json_schema_extra={"minProperties": 1},
         description="What runs where: name → kind, engine, hosts and the engine's options.",
     )
+    mail: MailService | None = Field(default=None, description="Your mail service, for applications and alerts.")
     promises: PromisesEntry = Field(
         default_factory=PromisesEntry, description="Recovery and durability targets, which drills measure."
     )

@@ -18,7 +18,8 @@ from holdfast.design.tunnel import tunnel_faults, tunnelled, unencrypted_traffic
 from holdfast.design.validation_messages import FieldError, Known, once
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
-from holdfast.model.spec import Durability, Host, Layer, Promises, Spec, Ssh
+from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
+from holdfast.model.ssh import Ssh
 
 _STAND_INS: Mapping[str, Any] = {"name": "unnamed", "hosts": {}, "layers": {}}
 
@@ -116,14 +117,16 @@ def _layer(
 def _wrong_kind(name: str, kind: str, said: bool, served: Served) -> Iterator[FieldError]:
     """Yield what is wrong with the name and the kind of a layer; names of kinds and engines mean just these."""
     known = served.engines
+    # People call an application staging, and such a one cannot be confused with a copy: see `obstacle` there.
+    reserved = [each.name for each in served.components.values() if each.beside != "app"]
     if kind not in known and said:
         yield FieldError(
             ("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", did_you_mean(kind, known)
         )
-    elif said and name != kind and (name in known or name in served.components):
+    elif said and name != kind and (name in known or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "take another name", on_key=True)
-    elif name in served.components and name not in known:
+    elif name in reserved and name not in known:
         home = served.components[name].kind
         hint = f"{name} serves layer {home}: write {home}" if home else "take another name"
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
@@ -155,6 +158,7 @@ def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]
         patch_every=document.patch.every,
         wireguard=document.wireguard,
         time_servers=document.time_servers,
+        mail=document.mail,
     )
 
 

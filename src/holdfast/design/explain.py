@@ -72,6 +72,8 @@ def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], di
     for name, layer in {layer.written: layer for layer in spec.layers.values()}.items():
         yield ("layers", name), LayerEntry, {"kind": layer.kind, "engine": layer.engine, "hosts": list(layer.hosts)}
         yield ("layers", name), type(layer.options), layer.options.model_dump(mode="json")
+    if spec.mail:
+        yield ("mail",), type(spec.mail), spec.mail.model_dump(mode="json")
     yield ("promises",), PromisesEntry, {**_objectives(spec.promises), "durability": spec.promises.durability.value}
     if spec.sites:
         yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)

@@ -12,11 +12,12 @@ from ruamel.yaml import YAML
 from holdfast.components import registry
 from holdfast.design.parse import parse
 from holdfast.model.errors import UsageError
+from holdfast.model.mailing import mail_of
 from holdfast.model.spec import Layer, Spec
 
 HEADING = "# Written by holdfast lab copy. The next copy overwrites it.\n"
-# A lab has a login of its own, the clock of its computer, and a private network.
-_NOT_IN_LAB = ("ssh", "time_servers", "wireguard")
+# A lab has a login of its own, the clock of its computer, and a private network. Its mail is caught.
+_NOT_IN_LAB = ("ssh", "time_servers", "wireguard", "mail")
 # These would lead to the real server.
 _NOT_OF_MACHINES = ("public", "ssh", "host_key")
 
@@ -54,6 +55,8 @@ def rewritten(text: str, file: PurePath, network: IPv4Network) -> LabCopy:
         if not options:
             continue
         layer = spec.layers[name]
+        if mail_of(spec, layer):
+            options["mail"] = "catch"
         dropped = registry()[layer.engine].rules.not_in_lab
         left_out += [f"layers.{name}.{key}" for key in dropped if options.pop(key, None)]
         for key, path in _paths(spec, layer):

@@ -24,10 +24,11 @@ from holdfast.design.user_files import judged
 from holdfast.design.validation_messages import where
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
-from holdfast.model.parts import GIVEN
+from holdfast.model.parts import GIVEN, IMPORTED
 from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
 from holdfast.model.spec import Finding, Problem, Source, Spec
+from holdfast.model.staging import stagings_in
 
 # The registry when there are none.
 Components = Mapping[str, Component] | None
@@ -106,6 +107,7 @@ def private_files(file: Path, spec: Spec, components: Components = None) -> Priv
     """Return the files that no release may have: the cluster file, all that it names as keys, and copies of these."""
     folder, known = file.resolve().parent, registry() if components is None else components
     named = {name for layer in spec.layers.values() for name in known[layer.engine].rules.files(layer).values()}
+    named |= {each.file for each in spec.mail.secrets.values()} if spec.mail else set()
     own = {folder / name for name in (CLUSTER_FILE, file.name)}
     found = set[tuple[int, int]]()
     for path in own | {folder / Path(name).expanduser() for name in (*named, spec.ssh.key) if name}:
@@ -126,7 +128,7 @@ def source_files(root: Path, private: Private = frozenset()) -> tuple[tuple[str,
     The mode is 0o755 or 0o644, and `LINK_MODE` for symbolic links, which are not followed.
     Raises SourceError for what cannot be packed, a link that leaves the directory, and more than 4 GiB.
     """
-    found = sorted(islice(_walk(root, root, private), MAX_SOURCE_FILES + 1))
+    found = sorted(islice(_walk(root, root, "", private), MAX_SOURCE_FILES + 1))
     if len(found) > MAX_SOURCE_FILES:
         raise SourceError(f"holds more than {MAX_SOURCE_FILES} files", "name the directory of the application only")
     size_bytes = sum(path.lstat().st_size for _, path, _ in found)
@@ -280,19 +282,21 @@ def _start(path: Path) -> str:
 
 
 def _with_vault(spec: Spec, folder: Path) -> Spec:
-    """Return a spec with what only the vault knows: the names of given variables, and the phase of a rotation."""
+    """Return a spec with what only the vault knows: given variables, imports, and the phase of a rotation."""
     try:
         names = json.loads((folder / "vault.json").read_text())
     except (OSError, ValueError):
         # Whoever needs the vault itself says what is wrong with it.
         names = {}
+    spec = replace(spec, stagings=stagings_in(names, spec.layers))
     found: dict[str, tuple[str, ...]] = {}
     for name in sorted(names):
         kind, _, rest = name.partition("/")
         layer, _, variable = rest.partition("/")
         if kind == GIVEN:
             found[layer] = (*found.get(layer, ()), variable.upper())
-    return replace(spec, given=MappingProxyType(found), rotation=Phase(names.get(PHASE, "")))
+    imported = tuple(name.removeprefix(IMPORTED) for name in sorted(names) if name.startswith(IMPORTED))
+    return replace(spec, given=MappingProxyType(found), imported=imported, rotation=Phase(names.get(PHASE, "")))
 
 
 def release_file(folder: Path, layer: str) -> Path:
@@ -370,19 +374,18 @@ def _similar(path: Path) -> str:
     return found or "the path is relative to the cluster file"
 
 
-def _walk(root: Path, folder: Path, private: Private) -> Iterator[tuple[str, Path, int]]:
+def _walk(root: Path, folder: Path, prefix: str, private: Private) -> Iterator[tuple[str, Path, int]]:
     for path in folder.iterdir():
         if path.name in IGNORED or path.suffix == ".pyc":
             continue
-        if path.is_dir() and not path.is_symlink():
-            yield from _walk(root, path, private)
-        elif _number(path.lstat()) not in private:
-            yield path.relative_to(root).as_posix(), path, _mode(root, path)
+        name, found = prefix + path.name, path.lstat()
+        if stat.S_ISDIR(found.st_mode):
+            yield from _walk(root, path, f"{name}/", private)
+        elif _number(found) not in private:
+            yield name, path, _mode(root, name, path, found.st_mode)
 
 
-def _mode(root: Path, path: Path) -> int:
-    found = path.lstat().st_mode
-    name = path.relative_to(root).as_posix()
+def _mode(root: Path, name: str, path: Path, found: int) -> int:
     if stat.S_ISLNK(found):
         target = Path(os.path.normpath(path.parent / path.readlink()))
         if path.readlink().is_absolute() or not target.is_relative_to(os.path.normpath(root)):

@@ -16,7 +16,7 @@ from holdfast.host import commands
 from holdfast.host.errors import Failed
 from holdfast.host.peers import background
 from holdfast.host.waiting import FOREVER, polls
-from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT
+from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
 # With less than the first a database is about to get stuck. It starts only with the second, so that it does not flap.
@@ -58,6 +58,17 @@ def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
 def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
     """Say why a folder takes no backups; "" if it does. Raises OSError."""
     return NO_BACKUPS if used_percent(folder) >= from_percent else ""
+
+
+def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
+    """Say why a folder takes no staging copy of that size; "" if it does. Raises OSError."""
+    found = os.statvfs(_existing(folder))
+    used = found.f_blocks - found.f_bfree
+    room_bytes = ((used + found.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used) * found.f_frsize
+    if size_bytes < room_bytes:
+        return ""
+    lacking = f"{(size_bytes - room_bytes) // MIB + 1:,} MB"
+    return f"the disk lacks {lacking} for the copy: all over {UPLOADS_REFUSED_PERCENT} % is kept for production"
 
 
 def run_backup(

@@ -4,12 +4,14 @@ It needs room, and it is removed again whatever fails. An engine says how a copy
 """
 
 import shutil
+import signal
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.host import commands
+from holdfast.host import commands, disks
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
 
@@ -36,6 +38,16 @@ def require_room(folder: Path, backup_bytes: int) -> None:
     needed, free = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
     if free < needed:
         raise Failed(f"no room for a copy: {needed / 1e9:.1f} GB are needed, {free / 1e9:.1f} GB are free")
+
+
+def begin_dump(folder: Path, backup_bytes: int) -> None:
+    """Raise Failed unless there is room for a restored copy, and for the staging copy that is loaded from it.
+
+    From now on SIGTERM unwinds the program, so that the restored copy is removed.
+    """
+    if why := disks.refuses_copy(folder, 2 * backup_bytes):
+        raise Failed(why)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("the dump was cut off"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ from holdfast.model.restore import Prepared, RecoveryTarget, Search
 from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
 from holdfast.model.task import Task
+from holdfast.model.tree import Tree
 
 HostCommand = Callable[[Context, Host], tuple[str, ...]]
 _AWAY = while_one_is_left("it is away")
@@ -104,14 +105,14 @@ class Releases:
       its files; None when it is one as it is.
     - ``prepared``: how the application's data tell which releases they fit.
     - ``command``: how a command is run as a member itself would run it.
-    - ``weaknesses``: those that the names of that directory's files show.
+    - ``weaknesses``: those that the files of that directory show.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""
     recipe: Callable[[Layer, Callable[[str], str]], Recipe | None] = lambda _layer, _read: None
     prepared: Callable[[Context], Prepared | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
-    weaknesses: Callable[[Layer, Iterable[str]], Iterable[Finding]] = lambda _layer, _names: ()
+    weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +126,7 @@ class BackupTasks:
       beside a database of this host, and reads it.
     - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
     - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
+    - ``dump(context, database, target, name)``: the command that prints one database of such a copy, as SQL.
     - ``restore_files(context, layer, wanted, missing, asked)``: restores an application's files on a host.
     - ``state_copies``: where the cluster's own state is kept outside of it.
 
@@ -136,6 +138,7 @@ class BackupTasks:
     prove: Callable[[Context, datetime], Task | None] | None = None
     open_copy: Callable[[Context, str, tuple[str, ...], datetime], Copy | None] | None = None
     restore_part: Callable[[Context, str, tuple[str, ...], tuple[str, ...], datetime], Task | None] | None = None
+    dump: Callable[[Context, str, tuple[str, ...], str], tuple[str, ...] | None] | None = None
     restore_files: Callable[[Context, str, str, bool, datetime], Task | None] | None = None
     state_copies: Callable[[Spec, Layer], tuple[StateCopy, ...]] = lambda _spec, _layer: ()
 

@@ -16,6 +16,8 @@ T = TypeVar("T")
 BATCH_BYTES = 2**20
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
+# Gets the name of a table and a text in one of its rows; returns the text to load.
+Edit: TypeAlias = Callable[[str, bytes], bytes]
 
 
 class DumpError(KnownError):
@@ -55,6 +57,7 @@ class Statement:
 
 Answer: TypeAlias = Rows | Refusal
 Talk: TypeAlias = Generator[Ask, Answer, T]
+Load: TypeAlias = Callable[[Iterable[bytes], str, bool], Talk[Talk[tuple[str, ...]]]]
 
 
 @dataclass(slots=True)
@@ -90,7 +93,10 @@ class Dumps:
       short one, that nobody should interrupt. Until then all is as it was. That one returns what the database would
       not take, though the dump can do without. Raises DumpError.
     - ``clean(database)``: removes what a load left that did not end; None when nothing is left.
-    - ``count(database, tables)``: how many rows the tables have; None for one that is not there.
+    - ``count(database, tables)``: how many rows a load has brought, asked before it is in place; None for no table.
+      Tables that ``load`` leaves out on purpose are absent.
+    - ``blocks``: whether a load that replaces would keep the application's queries waiting; None if it never does.
+    - ``texts(dump, table)``: the texts in the rows of a table. ``editing``: a ``load`` that changes texts on the way.
     """
 
     known: Callable[[bytes], bool]
@@ -98,9 +104,12 @@ class Dumps:
     export: str
     read: Callable[[Iterable[bytes]], Contents]
     present: Callable[[str], Talk[tuple[str, ...]]]
-    load: Callable[[Iterable[bytes], str, bool], Talk[Talk[tuple[str, ...]]]]
+    load: Load
     count: Callable[[str, Iterable[str]], Talk[Mapping[str, int | None]]]
     clean: Callable[[str], Talk[None]] | None = None
+    blocks: Callable[[], Talk[bool]] | None = None
+    texts: Callable[[Iterable[bytes], str], Iterator[bytes]] | None = None
+    editing: Callable[[Edit], Load] | None = None
 
 
 def batched(statements: Iterable[Statement], first: bytes = b"", last: bytes = b"") -> Iterator[Statement]:

@@ -11,11 +11,14 @@ class UntrustedUser:
 
     Of the cluster they reach the public ports, the member's own, and what it needs of the kinds in ``uses``.
     ``ids``: the first and last number of further users of the same programs, who have no names.
+    ``layer``: whose programs they are. ``barred``: TCP ports that are closed to them outside the cluster, too.
     """
 
     user: User
     uses: tuple[str, ...] = ()
     ids: tuple[int, int] | None = None
+    layer: str = ""
+    barred: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

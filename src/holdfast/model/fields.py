@@ -281,6 +281,16 @@ SiteName = Annotated[str, AfterValidator(site)]
 UrlPath = Annotated[str, AfterValidator(url_path), _form(URL_PATH)]
 BodySize = Annotated[str, PlainValidator(size("16m", ("k", "m", "g"), none="0")), size_form("k", "m", "g")]
 SubFolder = Annotated[str, AfterValidator(sub_folder)]
+KeptFolders = Annotated[
+    tuple[SubFolder, ...],
+    Field(
+        description="Directories that it writes to, relative to /var/lib/app (or /var/lib/app-NAME). They are backed "
+        "up, and all hosts share them if there is a layer of kind files. `.` backs up all, and is never shared."
+    ),
+]
+LocalFolders = Annotated[
+    tuple[SubFolder, ...], Field(description="Those of `files` that are not shared: each host has its own.")
+]
 SiteFolder = Annotated[str, AfterValidator(site_folder)]
 Command = Annotated[str, AfterValidator(short), AfterValidator(command)]
 # A whole line for a shell.

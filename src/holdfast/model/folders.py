@@ -1,7 +1,7 @@
 """Folders that are the same on all hosts of an application: where they are, and who owns what in them.
 
-By its option ``files`` an application names the folders whose files it keeps. One whose last word is the name of a
-layer of kind ``files`` is in that layer; all others are on each host's own disk.
+By its option ``files`` an application names the folders whose files it keeps. They are in the layer of kind
+``files``, if there is one. Those that it marks as ``local`` are on each host's own disk.
 """
 
 from holdfast.model.spec import Layer, SiteOptions, Spec
@@ -21,17 +21,18 @@ def mounted(folder: str) -> str:
 def shared(spec: Spec, site: Layer) -> dict[str, str]:
     """Return the shared folders that an application names, as it writes them, and where its own part of each is."""
     named = site.options.shared_files(spec) if isinstance(site.options, SiteOptions) else {}
-    return {each: own_part(name, site) for each, name in named.items()}
-
-
-def own_part(folder: str, site: Layer) -> str:
-    """Return where an application's part of a layer of kind files is."""
-    return f"{mounted(folder)}/{site.name}"
+    # The folder that is called like the layer has the plain name; no name of a layer or folder has a plus sign.
+    plain = next((each for each, layer in named.items() if each.rpartition("/")[2] == layer), "")
+    return {
+        each: f"{mounted(layer)}/{site.name}" + ("" if each == plain else f"+{each.replace('/', '+')}")
+        for each, layer in named.items()
+    }
 
 
 def users(spec: Spec, folder: Layer) -> tuple[Layer, ...]:
-    """Return the applications that name a shared folder, sorted by name."""
-    return tuple(site for site in spec.layers.values() if own_part(folder.name, site) in shared(spec, site).values())
+    """Return the applications that have folders in a layer of kind files, sorted by name."""
+    sites = (site for site in spec.layers.values() if isinstance(site.options, SiteOptions))
+    return tuple(site for site in sites if folder.name in SiteOptions.of(site).shared_files(spec).values())
 
 
 def owner(site: Layer) -> int:

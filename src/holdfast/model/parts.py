@@ -6,6 +6,8 @@ from enum import IntEnum
 
 # What the names of secrets begin with that operators have set.
 GIVEN = "given"
+# In the vault, before the name of a layer that its import has opened. A new host or operator finds it there, too.
+IMPORTED = "vault/imported/"
 # What the names of public keys begin with.
 PUBLIC = "public"
 # The picture of the design, which is drawn where the command line runs: a value that everybody may see.
@@ -167,6 +169,7 @@ class Once:
     its operator is gone, and ends when its time is up.
 
     ``unless`` exits 0 on a host that knows it is done. ``mark``: makes a host know that another one has done it.
+    ``reads``: paths of files that it needs although a unit reads them; their restart is owed until the member's turn.
     """
 
     name: str
@@ -174,6 +177,7 @@ class Once:
     unless: tuple[str, ...]
     mark: tuple[str, ...]
     timeout_s: float = 3600.0
+    reads: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +186,7 @@ class Secret:
 
     ``given``: an operator has set it; it comes as systemd reads a value in an ``EnvironmentFile``.
     ``kept``: why a rotation must leave a generated one as it is, and what an operator can do instead.
+    ``variables``: names, each with a text as in a `File`; that takes the place of ``@@NAME@@`` in the user's file.
     """
 
     name: str
@@ -189,6 +194,7 @@ class Secret:
     file: str = ""
     given: bool = False
     kept: str = ""
+    variables: tuple[tuple[str, str], ...] = ()
 
     @property
     def rotates(self) -> bool:
@@ -281,6 +287,12 @@ def put_values(text: str, values: dict[str, str]) -> str:
     """Replace every mark by its value. Raises KeyError naming a value that is not known."""
     known = {**values, _SIGN: "@"}
     return _REFERENCE.sub(lambda found: known[found.group(1)], text)
+
+
+def put_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
+    """Return the text of a user's file with the variables of its secret filled in; all else stays."""
+    known = {value(name): own for name, own in secret.variables}
+    return re.sub(r"@@\w+@@", lambda it: put_values(known[it[0]], values) if it[0] in known else it[0], text)
 
 
 def readable(text: str) -> str:

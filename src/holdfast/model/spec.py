@@ -11,9 +11,12 @@ from pydantic import Field
 
 from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
-from holdfast.model.fields import Address, BodySize, Interface, Section, SiteName, SubFolder
+from holdfast.model.fields import Address, BodySize, Interface, KeptFolders, LocalFolders, Section, SiteName
 from holdfast.model.grouping import grouped
+from holdfast.model.mail import MailMode, MailService
 from holdfast.model.rotation import Phase
+from holdfast.model.ssh import Ssh
+from holdfast.model.staging import Staging
 
 # What an application names that wants no cache.
 NO_CACHE = "none"
@@ -108,17 +111,14 @@ class SiteOptions(Options):
         description="The application's DNS names, or wildcards such as '*.example.org'; other names get a 404. A "
         "single application may omit this to answer to any name.",
     )
-    files: tuple[SubFolder, ...] = Field(
-        default=(),
-        description="Directories to back up, relative to /var/lib/app (or /var/lib/app-NAME): uploads, or . for all. "
-        "A directory is shared between hosts if its last part names a layer of kind files: "
-        "wp-content/uploads with uploads: {kind: files}.",
-    )
+    files: KeptFolders = ()
+    local: LocalFolders = ()
     cache: str = Field(
         default="",
         description="The cache layer to use, or none. By default it uses all. Other applications cannot reach its "
         "data, unless the cache is sharded.",
     )
+    mail: MailMode = "send"
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return every host, if the application has such files; the first two when all of them are shared."""
@@ -128,12 +128,16 @@ class SiteOptions(Options):
 
     def shared_files(self, spec: "Spec") -> dict[str, str]:
         """Return those directories that are the same on all hosts, and the layer of kind files that each is in."""
-        known = {layer.name for layer in spec.of_kind("files")}
-        return {each: name for each in self.files if (name := each.rpartition("/")[2]) in known}
+        shareable = [each for each in self.files if each not in (*self.local, ".")]
+        return {each: layer.name for layer in spec.of_kind("files") for each in shareable}
 
     def uses(self, cache: str) -> bool:
         """Tell whether it uses a layer of kind cache."""
         return self.cache in ("", cache)
+
+    def lacks_tls(self, _database: str) -> bool:
+        """Tell whether it speaks to a layer of kind database without TLS."""
+        return False
 
     @property
     def keeps_jobs(self) -> bool:
@@ -238,21 +242,6 @@ class SitePromises:
 
 
 @dataclass(frozen=True, slots=True)
-class Ssh:
-    """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed.
-
-    ``names_user``: the file says who the user is. Otherwise ``~/.ssh/config`` may name another one than root.
-    """
-
-    user: str
-    port: int
-    key: str
-    operators: Mapping[str, str] = field(default_factory=dict)
-    jump: str = ""
-    names_user: bool = False
-
-
-@dataclass(frozen=True, slots=True)
 class Source:
     """A directory or file beside the spec that is part of the design, known by the digest of its content."""
 
@@ -267,7 +256,7 @@ class Spec:
 
     ``sources``: directories that layers name. ``given``: variables of layers whose values operators have set.
     ``rotation``: how far the replacement of secrets is, as the vault has it. ``wireguard``: the addresses of hosts
-    lie inside a tunnel, whose packets travel between their public ones.
+    lie inside a tunnel, whose packets travel between their public ones. ``imported``: layers that an import opened.
 
     ``sites``: none or two, the standby last. Components see one site's part of the file (see `at`): then ``site``
     is that site, and ``other`` the part of the other one.
@@ -284,8 +273,11 @@ class Spec:
     patch_every: str = ""
     wireguard: bool = False
     time_servers: tuple[str, ...] = ()
+    mail: MailService | None = None
     sources: Mapping[str, Source] = field(default_factory=dict)
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    imported: tuple[str, ...] = ()
+    stagings: Mapping[str, Staging] = field(default_factory=dict)
     rotation: Phase = Phase.NONE
     sites: tuple[Site, ...] = ()
     site_promises: SitePromises = SitePromises()
@@ -366,9 +358,10 @@ class Spec:
 
     @property
     def domains(self) -> tuple[str, ...]:
-        """Return the names of all applications, sorted."""
+        """Return the names of all applications and of their staging copies, sorted."""
         sites = (layer.options for layer in self.layers.values() if isinstance(layer.options, SiteOptions))
-        return tuple(sorted({name for site in sites for name in site.domains}))
+        copies = (each.domain for each in self.stagings.values())
+        return tuple(sorted({*copies, *(name for site in sites for name in site.domains)}))
 
 
 @dataclass(frozen=True, slots=True)

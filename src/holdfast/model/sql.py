@@ -20,10 +20,10 @@ class HttpCheck:
 
 @dataclass(frozen=True, slots=True)
 class SqlLogin:
-    """How an application reaches its database: on its own host, over TLS, as a user who owns one of that name.
+    """How an application reaches its database: on its own host, as a user who owns one of that name.
 
-    ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the file with the CA of both.
-    ``stand_in``: the user who logs in for the owner while the owner's password is replaced.
+    ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the file with the CA of both,
+    or "" without TLS. ``stand_in``: the user who logs in for the owner while the owner's password is replaced.
     """
 
     account: str
@@ -33,6 +33,18 @@ class SqlLogin:
     authority: str
     host: str = "127.0.0.1"
     stand_in: str = ""
+
+    @property
+    def pieces(self) -> dict[str, str]:
+        """The variables for programs that take no URL."""
+        return {
+            "DB_HOST": self.host,
+            "DB_PORT": str(self.leader_port),
+            "DB_NAME": self.account,
+            "DB_USER": self.stand_in or self.account,
+            "DB_PASSWORD": self.password,
+            **({"DB_SSL_CA": self.authority} if self.authority else {}),
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +97,12 @@ class SqlTerms(Terms):
     - ``account``: a database and its owner that are always there, for clients that are no application of the file.
       An application has a database and a user of its own. ``secrets``: below it are the passwords, by user.
     - ``dialect``: how drills speak to it. ``dumps``: how `holdfast import` brings some into it; None: it cannot.
+    - ``dump_command``: run by root on the leader's host, with a database's name; prints SQL that any hoster takes.
     - ``max_sessions``: how many a server takes at a time.
     - ``migrations``: None when its data cannot say which release prepared them.
+    - ``relay``: the program that encrypts for clients without TLS; see `host/relay.py`.
+    - ``standalone``: the program of a server in no cluster, for a staging copy. ``load FOLDER ACCOUNT PASSWORD_FILE``
+      makes it from what `BackupTasks.dump` prints; ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
     - ``stand_in``: for an engine whose users have one password only. It names the user who has an account's rights
       and its new password during a rotation.
     """
@@ -98,10 +114,13 @@ class SqlTerms(Terms):
     account: str
     secrets: str
     dialect: SqlDialect
+    relay: str
     dumps: Dumps | None = None
+    dump_command: tuple[str, ...] = ()
     migrations: Migrations | None = None
     max_sessions: int = 100
     all_write: bool = False
+    standalone: str = ""
     stand_in: Callable[[str], str] | None = None
 
     @property

@@ -52,15 +52,19 @@ class CacheShardTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class LocalSqlTerms(Terms):
-    """The way to a database's leader, and by ``replica_port`` to its replicas, for clients on the same host."""
+    """The way to a database's leader, and by ``replica_port`` to its replicas, for clients on the same host.
+
+    ``plain_ports``: both ways again, for clients without TLS; none where no application asks for them.
+    """
 
     kind: ClassVar[str] = "local-sql"
     replica_port: int
+    plain_ports: tuple[int, ...] = ()
 
     @property
     def further_ports(self) -> tuple[int, ...]:
-        """That of the replicas."""
-        return (self.replica_port,)
+        """That of the replicas, and those without TLS."""
+        return (self.replica_port, *self.plain_ports)
 
 
 class LocalCacheTerms(Terms):
@@ -74,6 +78,7 @@ class HttpTerms(Terms):
     """An application. ``health``: the path that says how it is, asked under the name ``health_host``.
 
     ``domains`` and ``path``: where its visitors find it; without domains it answers to any name.
+    ``closed``: it waits for its import, and no visitor may reach it.
     """
 
     kind: ClassVar[str] = "http"
@@ -81,6 +86,7 @@ class HttpTerms(Terms):
     health_host: str
     domains: tuple[str, ...]
     path: str
+    closed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,8 +37,13 @@ class Code(Enum):
     JOB_OVERRAN = "a scheduled job was still running when it was due again"
     JOB_DELAYED = "a scheduled job started late"
 
+    MAIL_STUCK = "mail has waited for over five minutes, because the mail service does not take it"
+    MAIL_REFUSED = "the mail service has refused mail for good"
+    MAIL_HELD = "an application has sent more mail than its limit allows, and the rest is held"
+
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
 
+    EXTENSION_MISSING = "a database uses an extension whose package a host lacks, so that host cannot read all data"
     TABLE_NOT_REPLICATED = "a table has a storage engine whose rows reach neither the other servers nor the backups"
     TABLE_UNLOGGED = "a table is unlogged, so every switchover and every restore empties it"
     TABLE_WITHOUT_KEY = "a table has no primary key, so a large change of it stops all writes"

@@ -1,7 +1,8 @@
 """A dump comes into the database of an application, asked as that application itself: it can be nobody else there."""
 
 import asyncio
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import TypeVar
 
 from holdfast.design.design import Design
 from holdfast.design.layout import data_of
-from holdfast.model.dump import Answer, Contents, DumpError, Dumps, Refusal, Talk
+from holdfast.model.dump import Answer, Ask, Contents, DumpError, Dumps, Refusal, Talk
 from holdfast.model.errors import UsageError
 from holdfast.model.sql import SqlTerms
 from holdfast.model.terms import LocalSqlTerms
@@ -26,6 +27,15 @@ LOGIN_TIMEOUT_S = 20.0
 ROOM_PER_DUMP_BYTE = 3
 AS_BEFORE = "No data was changed: run the same command again"
 DOUBTFUL = "The dump may or may not have been imported: run the same command to find out"
+_TABLE = re.compile(rb"\b(?:TABLE|INTO|COPY)\s+(?:IF\s+NOT\s+EXISTS\s+|ONLY\s+)?([^\s(]+)", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """How many rows each table got, and what the database would not take though the dump can do without."""
+
+    rows: Mapping[str, int | None]
+    refused: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,12 +54,18 @@ class Database:
     folders: Mapping[str, str]
 
 
+def has_database(design: Design, application: str) -> bool:
+    """Tell whether a layer uses a database."""
+    context = design.contexts[design.of(design.serving(application))[0]]
+    return bool(context.bound(SqlTerms) and context.bound(LocalSqlTerms))
+
+
 def database_of(design: Design, application: str) -> Database:
     """Return the database that a layer uses. Raises UsageError when it has none."""
     members = design.of(design.serving(application))
     context = design.contexts[members[0]]
     servers, routes = context.bound(SqlTerms), context.bound(LocalSqlTerms)
-    if not servers or not routes:
+    if not has_database(design, application):
         raise UsageError(f"layer {application} uses no database: give it one in the cluster file, and apply")
     layer, terms = design.contexts[servers[0].server].layer.name, servers[0].offer.terms
     if not terms.dumps:
@@ -125,30 +141,38 @@ async def converse(session: BulkSession, talk: Talk[T], when_lost: str = AS_BEFO
         except RefusedError as error:
             answer = Refusal(str(error))
             if not ask.may_fail:
-                where = f"line {ask.line}: " if ask.line else ""
-                talk.throw(DumpError(f"{where}the database refuses it: {error}"))
+                talk.throw(DumpError(f"{_place(ask)}the database refuses it: {error}"))
         except UnansweredError as error:
             why = f"the session with the database was lost ({error}), as when another server takes over"
             raise WireError(f"{why}. {when_lost}") from error
 
 
-async def load(session: BulkSession, source: InputFile, database: Database, replace: bool) -> tuple[str, ...]:
-    """Load a dump: all of it, or nothing. Returns what the database would not take, and the dump can do without."""
+def _place(ask: Ask) -> str:
+    """Say where in a dump a statement is; a line alone is hard to find in a packed file."""
+    found = _TABLE.search(ask.text[:200])
+    table = ", table " + re.sub('[`"]', "", found[1].decode(errors="replace")) if found else ""
+    return f"line {ask.line}{table}: " if ask.line else ""
+
+
+async def load(
+    session: BulkSession, source: InputFile, database: Database, tables: Iterable[str], replace: bool, trial: bool
+) -> Loaded:
+    """Load a dump: all of it, or nothing. A ``trial`` is never put in place; `Dumps.clean` removes what it leaves."""
     try:
         in_place = await converse(session, database.dumps.load(source.pieces(), database.name, replace))
+        # Now, while no application can see the tables and write to them.
+        rows = await converse(session, database.dumps.count(database.name, tables))
     except BaseException:
         session.hang_up()
         raise
+    if trial:
+        session.hang_up()
+        return Loaded(rows)
     ending = asyncio.create_task(converse(session, in_place, DOUBTFUL))
     try:
-        return await asyncio.shield(ending)
+        return Loaded(rows, await asyncio.shield(ending))
     except asyncio.CancelledError:
         # Half of this would be worse than all or nothing of it.
         with suppress(DumpError, WireError):
             await ending
         raise
-
-
-async def counts(session: BulkSession, database: Database, contents: Contents) -> Mapping[str, int | None]:
-    """Return how many rows the tables of a dump have in the database now."""
-    return await converse(session, database.dumps.count(database.name, contents.rows))

@@ -4,7 +4,7 @@ import os
 import secrets
 import tarfile
 import zipfile
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -24,6 +24,8 @@ from holdfast.wire.base import Wire, WireError
 
 # Hears the name of what is neither a file nor a folder.
 Skip = Callable[[str], None]
+# The parts of each file's name, and its size.
+Listing = list[tuple[list[str], int]]
 _BLOCK = tarfile.BLOCKSIZE
 # An empty file at the end of what is sent: tar takes an archive that ends between two files for a whole one.
 _LAST = ".import-last"
@@ -85,7 +87,8 @@ class Upload:
 class OldUploads:
     """The files of an old site. ``links``: what is left out, as it is neither a file nor a folder.
 
-    ``prefix``: the folders with which all names of an archive begin, and which are cut off: wp-content/uploads.
+    ``prefix``: the folders with which the names in an archive begin, and which are cut off: wp-content/uploads. Files
+    elsewhere are meant for another folder.
     """
 
     path: Path
@@ -109,23 +112,45 @@ class UploadFolder:
 
 
 def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
-    """Return the folder that is meant ("": the only one) on every host. Raises UsageError when that is not clear."""
+    """Return the folder that is meant on every host; "": the only shared one. Raises UsageError if unclear."""
     options = SiteOptions.of(design.spec.layers[application])
     known = options.files
     if not known:
         hint = "write `files: [uploads]` there, and holdfast apply"
         raise UsageError(f"layer {application} has no folder of files: {hint}")
-    if folder not in known and (folder or len(known) > 1):
+    likely = tuple(options.shared_files(design.spec)) or known
+    if folder not in known and (folder or len(likely) > 1):
         raise UsageError(f"which folder of {application}? --into takes one of: {', '.join(known)}")
     component = design.components[design.serving(application)]
 
     def place(member: Member) -> UploadFolder:
         make, context = component.releases.command, design.contexts[member]
-        name = folder or known[0]
+        name = folder or likely[0]
         is_shared = name in options.shared_files(context.spec)
         return UploadFolder(member, name, lambda words: make(context, words) if make else words, is_shared)
 
     return tuple(place(member) for member in design.of(design.serving(application)))
+
+
+def spread(path: Path, folders: Sequence[str]) -> dict[str, OldUploads]:
+    """Return the files for each of several folders; nothing if their names do not tell. Raises as `examine`.
+
+    They tell if all lie in these folders, as those of an export do, or in one that is called like one of them.
+    """
+    found, links = _listing(path)
+    prefixes = sorted((Path(each).parts for each in folders if each != "."), key=len, reverse=True)
+    sizes: dict[tuple[str, ...], list[int]] = {}
+    for parts, size in found:
+        sizes.setdefault(next((each for each in prefixes if _is_below(parts, each)), ()), []).append(size)
+    if () not in sizes:
+        return {"/".join(at): OldUploads(path, Size(len(own), sum(own)), at, links) for at, own in sizes.items()}
+    around = (path.resolve().name,) if path.is_dir() else _common(found)
+    named = [each for each in folders if Path(each).name in around]
+    return {named[0]: examine(path, named[0])} if len(named) == 1 else {}
+
+
+def _is_below(parts: Sequence[str], prefix: tuple[str, ...]) -> bool:
+    return tuple(parts[:-1][: len(prefix)]) == prefix
 
 
 def examine(path: Path, folder: str) -> OldUploads:
@@ -133,23 +158,40 @@ def examine(path: Path, folder: str) -> OldUploads:
 
     Raises OSError, and DumpError for an archive that cannot be read or has no file: that would empty the folder.
     """
+    found, links = _listing(path)
+    shared, own = _common(found), Path(folder).name
+    prefix = shared[: shared.index(own) + 1] if own in shared and not path.is_dir() else ()
+    return OldUploads(path, Size(len(found), sum(size for _, size in found)), prefix, links)
+
+
+def size_of(path: Path) -> Size:
+    """Read a whole archive, and count its files. Raises DumpError when it cannot be read."""
+    with _entries(path, lambda _name: None) as every:
+        sizes = [each.size_bytes for each in every]
+    return Size(len(sizes), sum(sizes))
+
+
+def _listing(path: Path) -> tuple[Listing, tuple[str, ...]]:
+    """Return the files, and the names of what is left out."""
     links: list[str] = []
     with _entries(path, links.append) as every:
         found = [(_parts(each.name), each.size_bytes) for each in every]
     if not found:
         hint = f", only links such as {links[0]}: pack what they lead to (tar --dereference)" if links else ""
         raise DumpError(f"{path} has no file{hint}")
-    shared = Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in found])).parts
-    own = Path(folder).name
-    prefix = shared[: shared.index(own) + 1] if own in shared and not path.is_dir() else ()
-    return OldUploads(path, Size(len(found), sum(size for _, size in found)), prefix, tuple(links))
+    return found, tuple(links)
+
+
+def _common(found: Listing) -> tuple[str, ...]:
+    return Path(os.path.commonpath([Path(*parts[:-1]) for parts, _ in found])).parts
 
 
 @contextmanager
 def uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
     """Yield the files, by the names that they get in the folder. Raises as `examine`."""
     with _entries(old.path, lambda _name: None) as every:
-        yield (replace(each, name="/".join(_parts(each.name)[len(old.prefix) :])) for each in every)
+        own = (each for each in every if _is_below(_parts(each.name), old.prefix))
+        yield (replace(each, name="/".join(_parts(each.name)[len(old.prefix) :])) for each in own)
 
 
 @contextmanager

@@ -172,7 +172,8 @@ def _private_key(pair: Pair) -> ec.EllipticCurvePrivateKey:
 
 
 def _name(common_name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+    # X.509 allows 64 characters. With a long name of the cluster, the end tells authorities apart.
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name[-64:])])
 
 
 def _alternatives(wanted: Certificate) -> list[x509.GeneralName]:

@@ -40,6 +40,7 @@ from holdfast.runner.fleet import Connect, Fleet, connected, list_backups, look,
 from holdfast.runner.gate import roles_of
 from holdfast.runner.key_pairs import public_keys
 from holdfast.runner.lock import locked
+from holdfast.runner.mail import left_behind
 from holdfast.runner.operation import MatchRelease, Operation, Patch, Restart
 from holdfast.runner.plan import HostState, Plan, make_plan, what_changed, with_roles
 from holdfast.runner.releases import Releases, Tree
@@ -140,12 +141,12 @@ class Cluster:
     async def logs(self, query: LogQuery) -> tuple[LogLine, ...]:
         """Return the log lines that meet a query, the oldest first. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
-            return await logs.search(self.design, fleet, query)
+            return await logs.search(self.design, fleet, query, self.tell)
 
     async def follow_logs(self, query: LogQuery) -> AsyncGenerator[LogLine]:
         """Yield the log lines that meet a query, and then each new one. Raises RunError, UnreachableError."""
         async with self.reachable() as fleet:
-            async for line in logs.follow(self.design, fleet, query):
+            async for line in logs.follow(self.design, fleet, query, self.tell):
                 yield line
 
     async def prepared(self, component: str) -> Mapping[str, datetime]:
@@ -354,13 +355,13 @@ class Cluster:
 
     async def _compare(self, fleet: Fleet) -> Plan:
         self.vault.remember(await public_keys(self.design, fleet))
-        values = self._values()
-        host_states, unreachable = await look(self.design, fleet, values)
+        host_states, unreachable = await look(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_foreign(host_states)
         state.refuse_stale((each.ledger["state"] for each in host_states.values()), self.vault.path.parent)
         plan = make_plan(self.design, host_states, unreachable, self.vault.hidden())
-        plan = replace(plan, moves=await self._transition().checked(fleet, host_states))
+        moves = await self._transition().checked(fleet, host_states)
+        plan = replace(plan, moves=moves, notes=(*plan.notes, *await left_behind(plan, fleet)))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
 

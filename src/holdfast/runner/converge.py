@@ -1,35 +1,28 @@
 """Converging: bringing the servers to the design, stage by stage, behind health gates."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import replace
 from itertools import dropwhile
-from types import MappingProxyType
 from typing import Any
 
-from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Directory, Effect, File, Once, Package, Part, Step, Unit, User, key_of
 from holdfast.model.probes import Reading, State
-from holdfast.runner import agent, gate, send_archive
-from holdfast.runner.agent import AskError
+from holdfast.runner import gate
+from holdfast.runner.acting import Requests, act, act_on_hosts, side_by_side
 from holdfast.runner.context import RunContext
-from holdfast.runner.drain import drained
+from holdfast.runner.drain import drained, put_back
 from holdfast.runner.errors import GateError, RunError
 from holdfast.runner.fleet import Fleet, look
 from holdfast.runner.gate import lasting, leads, let_finish, observe_only, standbys, wait_for, wait_for_standbys
 from holdfast.runner.key_pairs import with_keys
-from holdfast.runner.manifest import to_act
 from holdfast.runner.plan import FOREIGN, Change, HostState, Plan, member_changes
-from holdfast.runner.releases import pieces_of
 from holdfast.runner.remote_tasks import carry_out, run_once
-from holdfast.wire.base import Wire, WireError
 
 # What was done once for all members: component and key.
 Done = Set[tuple[str, str]]
-# By host: members, and which of their parts.
-Requests = dict[str, list[tuple[Member, list[Part]]]]
 # A stage that still wants changes after so many rounds never will be content.
 ROUNDS = 5
 
@@ -193,11 +186,11 @@ def once_parts(design: Design, changes: Mapping[Member, Iterable[Change]], done:
 async def _do_once(
     ctx: RunContext, first: Mapping[Member, list[Once]], changes: Mapping[Member, Iterable[Change]]
 ) -> None:
-    """Do what is done once, before anybody changes. Who does it stays in use, and gets only what no unit reads."""
+    """Do what is done once, before anybody changes. Who does it stays in use, and none of its units changes."""
     keys = {(member, change.key) for member in first for change in changes[member]}
     parts = {
-        member: [part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_quiet(part)]
-        for member in first
+        member: [part for part in ctx.design.parts[member] if (member, key_of(part)) in keys and _is_due(part, own)]
+        for member, own in first.items()
     }
     await act_on_hosts(ctx, _by_host(parts))
     for member, own in first.items():
@@ -205,8 +198,10 @@ async def _do_once(
             await run_once(ctx, member, part)
 
 
-def _is_quiet(part: Part) -> bool:
-    return isinstance(part, (User, Directory)) or (isinstance(part, File) and not part.unit)
+def _is_due(part: Part, before: Iterable[Once]) -> bool:
+    if isinstance(part, File):
+        return not part.unit or any(part.path in each.reads for each in before)
+    return isinstance(part, (User, Directory))
 
 
 def due(design: Design, member: Member, changes: tuple[Change, ...]) -> tuple[Change, ...]:
@@ -271,13 +266,26 @@ async def _change_alone(ctx: RunContext, member: Member, changes: Iterable[Chang
         await wait_for_standbys(ctx, member.component, wanted)
     async with drained(ctx, member):
         parts = _parts_to_act(ctx.design, member, changes)
-        await act_on_hosts(ctx, {member.host: [(member, parts)]}, restarts({member: changes}))
+        try:
+            await act_on_hosts(ctx, {member.host: [(member, parts)]}, restarts({member: changes}))
+        except RunError:
+            with suppress(RunError):
+                await _put_back_untouched(ctx, member, changes)
+            raise
         if await gate.needs_steps(ctx, member):
             # Its change has made a step due that `due` puts off, such as a restart for a parameter just shared.
             steps = [part for part in ctx.design.parts[member] if _is_interrupting(part)]
             await act_on_hosts(ctx, _by_host({member: steps}))
             await wait_for(ctx, (member,))
     await wait_for_standbys(ctx, member.component, wanted)
+
+
+async def _put_back_untouched(ctx: RunContext, member: Member, changes: Iterable[Change]) -> None:
+    """Put a member back into use that has refused its changes, and runs as before. Raises RunError."""
+    left = {change.key for change in (await stage_changes(ctx, (member,))).get(member, ())}
+    untouched = all(change.key in left for change in changes if _interrupts([change]))
+    if untouched and not gate.unhealthy(await observe_only(ctx, (member,))):
+        await put_back(ctx, member)
 
 
 async def restart(ctx: RunContext, component: str) -> None:
@@ -318,65 +326,6 @@ async def switch_over(ctx: RunContext, member: Member) -> bool:
     return await carry_out(ctx, component.leading.switchover(ctx.design.contexts[member], successor))
 
 
-async def act_on_hosts(
-    ctx: RunContext,
-    requests: Requests,
-    restart: Mapping[Member, list[str]] = MappingProxyType({}),
-) -> None:
-    """Bring parts about on several hosts side by side. Raises RunError when all have ended."""
-
-    async def one(host: str, members: list[tuple[Member, list[Part]]]) -> None:
-        for archive in [part for _, parts in members for part in parts if isinstance(part, Archive)]:
-            await _unpack(ctx, host, archive)
-        data = [
-            {
-                "name": member.name,
-                "parts": [to_act(part, ctx.values) for part in parts if not isinstance(part, Archive)],
-                "restart": restart.get(member, []),
-            }
-            for member, parts in members
-        ]
-        if any(each["parts"] or each["restart"] for each in data):
-            await act(ctx, host, ctx.fleet.wires[host], {"members": data})
-
-    await _side_by_side({host: one(host, members) for host, members in requests.items()})
-
-
-async def _side_by_side(work: Mapping[str, Awaitable[None]]) -> None:
-    """Do something on each host. Raises RunError when all have ended: nobody is cut off because another failed."""
-    ends = await asyncio.gather(*work.values(), return_exceptions=True)
-    reasons: dict[str, list[str]] = {}
-    for host, end in zip(work, ends, strict=True):
-        if isinstance(end, RunError):
-            reasons.setdefault(str(end).removeprefix(f"{host}: "), []).append(host)
-        elif end is not None:
-            raise end
-    if reasons:
-        raise RunError("\n".join(f"{', '.join(hosts)}: {reason}" for reason, hosts in reasons.items()))
-
-
-async def _unpack(ctx: RunContext, host: str, archive: Archive) -> None:
-    """Have a host unpack an archive. Raises RunError naming the machine and the reason."""
-    wire, packed = ctx.fleet.wires[host], ctx.packed(archive.digest)
-    try:
-        await send_archive.send_pieces(host, wire, archive.path, pieces_of(packed), ctx.packed, ctx.tell)
-        await send_archive.send(wire, packed, path=archive.path, beside=archive.beside, unit=archive.unit)
-    except (AskError, WireError) as error:
-        raise RunError(f"{host}: {error}") from error
-
-
-async def act(ctx: RunContext, host: str, wire: Wire, request: dict[str, Any]) -> None:
-    """Send one request to act, telling its events. Raises RunError naming the machine and the reason."""
-    whole = {"remove": [], "stop": [], "members": [], "vault": ctx.vault, "version": __version__} | request
-    try:
-        async for event in agent.events(wire, "act", whole):
-            if event["event"] in ("unit", "step", "note"):
-                words = event.get("text") or f"{event.get('action', 'step')} {event.get('unit') or event.get('name')}"
-                ctx.say(f"{host}: {words}")
-    except (AskError, WireError) as error:
-        raise RunError(f"{host}: {error}") from error
-
-
 async def _finish(ctx: RunContext, plan: Plan) -> None:
     """Remove what the design gave up, and write the design's digest into every ledger."""
 
@@ -388,4 +337,4 @@ async def _finish(ctx: RunContext, plan: Plan) -> None:
             "design": ctx.design.digest,
         }
 
-    await _side_by_side({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})
+    await side_by_side({host: act(ctx, host, wire, request(host)) for host, wire in ctx.fleet.wires.items()})

@@ -40,14 +40,18 @@ async def take_out(ctx: RunContext, member: Member) -> None:
         await asyncio.sleep(max(each.drain.settle_s for each in found))
 
 
+async def put_back(ctx: RunContext, member: Member) -> None:
+    """Have all clients use a member again. Raises RunError."""
+    found = drainers(ctx, member)
+    await asyncio.gather(*(ctx.fleet.run(each.client.host, each.drain.back, COMMAND_TIMEOUT_S) for each in found))
+
+
 @asynccontextmanager
 async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
     await take_out(ctx, member)
     yield
-    await asyncio.gather(
-        *(ctx.fleet.run(each.client.host, each.drain.back, COMMAND_TIMEOUT_S) for each in drainers(ctx, member))
-    )
+    await put_back(ctx, member)
 
 
 @asynccontextmanager

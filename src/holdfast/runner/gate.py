@@ -3,22 +3,30 @@
 import asyncio
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
 from holdfast.design.cluster_status import NOT_VITAL_S
 from holdfast.design.design import Design
 from holdfast.model.event import Event
+from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
 from holdfast.model.task import Pending, in_doubt
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
+from holdfast.runner.journals import search_journal
+from holdfast.runner.log_excerpts import JournalLine, failure_line
+from holdfast.runner.plan import redacted
+from holdfast.wire.base import WireError
 
 # How long a changed member may take to become healthy, unless `--timeout` says otherwise: in general, where only
 # running services are restarted or a leader moves, and in a switch to the other site.
 TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
 # Most members are back within a second or two, so at first a gate asks more often.
 PAUSE_S, FIRST_PAUSE_S, FIRST_S = 0.5, 0.1, 2.0
+# Of a member that stays sick: the journal lines that are shown, those searched for an error, and the length of each.
+LAST_LINES, SEARCHED_LINES, LINE_LENGTH = 12, 1000, 500
 
 
 def unhealthy(readings: Mapping[Member, Reading]) -> tuple[Member, ...]:
@@ -172,16 +180,29 @@ def _why(reading: Reading) -> str:
 async def _explain(ctx: RunContext, pending: Mapping[Member, Reading]) -> str:
     texts = [f"not healthy within {ctx.gate_timeout_s:.0f} s: {_words(pending)}"]
     for member in pending:
-        texts.append(f"last journal lines of {member.name}:\n{await journal(ctx, member)}")
-    return "\n".join(texts)
+        units = (unit for probe in probes_of(ctx.design, member) for unit in probe.units)
+        said = await _journal(ctx, member.host, tuple(dict.fromkeys(units)))
+        last = "\n".join(f"{each.at.astimezone():%H:%M:%S} {each.text}" for each in said[-LAST_LINES:]) or "(none)"
+        texts.append(f"last journal lines of {member.name}:\n{last}")
+        # Last, where the eye is: a stack trace has often pushed it out of the lines above.
+        if error := _error_in(said):
+            texts.append(f"last error of {member.name}: {error}")
+    whole = redacted("\n".join(texts[1:]), ctx.hidden)
+    return "\n".join((texts[0], *(line[:LINE_LENGTH] for line in whole.split("\n"))))
 
 
-async def journal(ctx: RunContext, member: Member, lines: int = 12) -> str:
-    """Return the last journal lines of a member's units."""
-    units = [unit for probe in probes_of(ctx.design, member) for unit in probe.units]
-    wire = ctx.fleet.wires.get(member.host)
-    if wire is None or not units:
-        return "(none)"
-    chosen = [word for unit in dict.fromkeys(units) for word in ("-u", unit)]
-    done = await wire.run(["journalctl", "--no-pager", "-o", "short", "-n", str(lines), *chosen], timeout_s=10)
-    return done.stdout.rstrip()
+async def last_error(ctx: RunContext, host: str, unit: str) -> str:
+    """Return the journal line that says best why a unit has failed; "" when there is none."""
+    return redacted(_error_in(await _journal(ctx, host, (unit,))), ctx.hidden)[:LINE_LENGTH]
+
+
+def _error_in(said: Iterable[LogLine]) -> str:
+    return failure_line([JournalLine(each.at.timestamp(), each.unit, each.text) for each in said])
+
+
+async def _journal(ctx: RunContext, host: str, units: tuple[str, ...]) -> tuple[LogLine, ...]:
+    """Return the last journal lines of some units; none where the host does not tell."""
+    if units and (wire := ctx.fleet.wires.get(host)):
+        with suppress(WireError):
+            return await search_journal(host, wire, LogQuery(units=units, most=SEARCHED_LINES), 30.0)
+    return ()

@@ -22,6 +22,8 @@ _FOLLOWS = re.compile(
     r"errors?(\(s\))? found in",
     re.IGNORECASE,
 )
+# The frames of a stack trace in Ruby, Node or Java, Python and PHP. Their files and functions may be called "error".
+_FRAME = re.compile(r"""^\s*(from \S+:\d+|at \S.*:\d+\)?$|File ".*", line \d+|#\d+ )|:\d+:in [`'][^']*'$""")
 _WORST = re.compile(r"\b(fatal|panic|emerg|alert|crit|critical)\b", re.IGNORECASE)
 _BAD = re.compile(
     r"error|exception|fail|cannot|can't|could not|couldn't|unable|denied|corrupt|invalid|refuse|no space|no such|"
@@ -56,14 +58,18 @@ def failure_reason(said: Sequence[JournalLine], since_s: float = 0.0, fatal: boo
 
     ``since_s``: what it said before is settled. ``fatal``: only what the engine itself calls that.
     """
+    return plain_text(failure_line(said, since_s, fatal))[:LENGTH]
+
+
+def failure_line(said: Sequence[JournalLine], since_s: float = 0.0, fatal: bool = False) -> str:
+    """Return the whole line of `failure_reason`."""
     begin_s = max(since_s, max((each.at_s for each in said), default=0.0) - RECENT_S)
     own = [each for each in said if each.at_s >= begin_s and _weight(each) > fatal]
-    found = max(own, key=lambda each: (_weight(each), each.at_s), default=None)
-    return plain_text(found.text)[:LENGTH] if found else ""
+    return max(own, key=lambda each: (_weight(each), each.at_s)).text if own else ""
 
 
 def _weight(word: JournalLine) -> int:
-    if (word.by == _MANAGER and _ROUTINE.search(word.text)) or _FOLLOWS.search(word.text):
+    if (word.by == _MANAGER and _ROUTINE.search(word.text)) or _FOLLOWS.search(word.text) or _FRAME.search(word.text):
         return 0
     return 2 if _WORST.search(word.text) else 1 if _BAD.search(word.text) else 0
 

@@ -13,6 +13,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Directory, Effect, File, Part, Unit, User, key_of
 from holdfast.model.probes import Reading, State
 from holdfast.runner import converge, removal
+from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.context import RunContext
 from holdfast.runner.drain import servers_drained, take_out
 from holdfast.runner.fleet import Fleet
@@ -57,7 +58,7 @@ async def _introduce(ctx: RunContext, members: Iterable[Member], regrouped: tupl
             for each, found in changes.items()
             if each.host == host
         ]
-        await converge.act_on_hosts(ctx, {host: own})
+        await act_on_hosts(ctx, {host: own})
 
 
 def quiet_parts(design: Design, member: Member, changes: Iterable[Change], grows: bool) -> list[Part]:

@@ -123,7 +123,7 @@ def prove(design: Design, asked: datetime, readings: Mapping[Member, Reading]) -
         if tasks := {host: task for host, task in found if task}:
             # Of several databases, the one that is tested counts first.
             others = [host for host, task in tasks.items() if not leads(design, task.member, readings)]
-            steps.append(tasks[_least_busy(design, others or tasks, readings)])
+            steps.append(tasks[least_busy(design, others or tasks, readings)])
     if not steps:
         raise RunError(NO_BACKUPS)
     return Operation("backup prove", tuple(steps))
@@ -152,7 +152,7 @@ def open_copy(
     }
     if not copies:
         raise RunError(NO_BACKUPS)
-    return copies[_least_busy(design, copies, readings)]
+    return copies[least_busy(design, copies, readings)]
 
 
 def restore_part(
@@ -179,6 +179,14 @@ def restore_part(
     raise RunError(NO_BACKUPS)
 
 
+def dumps(design: Design, database: str, target: RecoveryTarget, name: str) -> dict[str, tuple[str, ...]]:
+    """Return by host the command that prints a database, called ``name``, from the backups."""
+    able = ((each, design.components[member.component].backups.dump) for member, each in design.contexts.items())
+    return {
+        each.host.name: argv for each, make in able if make and (argv := make(each, database, target.arguments, name))
+    }
+
+
 def restore_files(
     design: Design, layer: str, wanted: str, missing: bool, asked: datetime, without: frozenset[str]
 ) -> tuple[Task, ...]:
@@ -198,7 +206,7 @@ def restore_files(
     return tuple(task for task in tasks if task)
 
 
-def _least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
+def least_busy(design: Design, hosts: Iterable[str], readings: Mapping[Member, Reading]) -> str:
     """Return the host with the fewest leaders of databases, then with healthy databases, then without other leaders.
 
     A database's leader refuses a restore test; that of a cache, or the holder of an address, only has more to do.

@@ -30,6 +30,7 @@ from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Fleet, list_backups, look, observe
 from holdfast.runner.key_pairs import with_keys
 from holdfast.runner.lock import LockedError, locked
+from holdfast.runner.mail import stranded
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
 from holdfast.runner.state import LAYOUT
@@ -100,6 +101,7 @@ class Transition:
             async with self._former(fleet) as former:
                 old = _fleet_of(self.phases[0].before, fleet, former)
                 reasons += [*await self._sick(old), *await self._empty_archives(old)]
+                reasons += await stranded(self.phases[0].before, self.phases[-1].after, old)
         if reasons:
             raise RunError("\n  ".join(("this change of hosts is not safe; nothing was changed:", *reasons)))
         return sentences(self.phases, self.without)

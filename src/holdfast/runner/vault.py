@@ -14,9 +14,20 @@ from holdfast.design.errors import SourceError
 from holdfast.design.load import small_text
 from holdfast.host import files
 from holdfast.model.errors import KnownError
-from holdfast.model.parts import GIVEN, LAB_KEY, OWN_NAMES, PUBLIC, Certificate, Secret, value
+from holdfast.model.parts import (
+    GIVEN,
+    IMPORTED,
+    LAB_KEY,
+    OWN_NAMES,
+    PUBLIC,
+    Certificate,
+    Secret,
+    put_variables,
+    value,
+)
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import PHASE, Phase, new, old
+from holdfast.model.staging import STAGED
 from holdfast.runner.authority import (
     Pair,
     can_renew,
@@ -104,7 +115,9 @@ class Vault:
         late = design.secrets() if self.phase.overlaps else ()
         alike = {form(each.name): self._values[each.name] for each in late for form in (old, new)}
         unmade = {each.name: "" for each in design.key_pairs()}
-        return unmade | alike | self._values | here
+        plain = alike | self._values
+        own = (each for each in design.secrets() if each.variables)
+        return unmade | plain | here | {each.name: put_variables(plain[each.name], each, plain) for each in own}
 
     def _certificates(self, design: Design, now: datetime) -> dict[str, str]:
         """Return what servers get to keep their certificates by, and whom they trust."""
@@ -188,6 +201,14 @@ class Vault:
         if text:
             self._values[name] = text
 
+    def note_import(self, layer: str) -> None:
+        """Have the next apply open an application that was closed until its import."""
+        self._values[f"{IMPORTED}{layer}"] = "yes"
+
+    def forget_imports(self) -> None:
+        """Close such applications again: the next servers have no data."""
+        self._values = {name: text for name, text in self._values.items() if not name.startswith(IMPORTED)}
+
     def remember(self, public_keys: Mapping[str, str]) -> None:
         """Keep the public keys of hosts: the others still need them while one is away."""
         self._values |= public_keys
@@ -209,7 +230,7 @@ class Vault:
             text: name
             for name, text in self._values.items()
             if not name.endswith(".crt") and name not in (ID, CLUSTER, PHASE) and len(text) >= SECRET_LENGTH
-            if not name.startswith(f"{PUBLIC}/")
+            if not name.startswith((f"{PUBLIC}/", STAGED))
         }
 
     @property

@@ -33,7 +33,7 @@ def contents_words(name: str, contents: Contents) -> Iterable[str]:
 
 
 def arrival_lines(
-    contents: Contents | None, there: Mapping[str, int | None], files: Mapping[str, Size], sent: Size
+    contents: Contents | None, there: Mapping[str, int | None], files: Mapping[str, tuple[Size, Size]]
 ) -> RenderableType:
     """Return what was sent beside what is there: every difference, and of the rest the largest."""
     rows = [titles("", "sent", "there")]
@@ -52,7 +52,7 @@ def arrival_lines(
                 )
             )
         rows.append(_row("all rows", sum(contents.rows.values()), sum(each or 0 for each in there.values())))
-    for place, size in files.items():
+    for place, (sent, size) in files.items():
         rows.append(_row(f"files {place}", sent.files, size.files))
         rows.append(_row(f"bytes {place}", sent.size_bytes, size.size_bytes))
     return Page(columns(rows))

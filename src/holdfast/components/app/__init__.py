@@ -6,8 +6,9 @@ from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
 from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
+from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions, files, source, state
-from holdfast.components.app.weaknesses import outage, served_archives, weaknesses
+from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
 
 component = Component(
@@ -23,6 +24,6 @@ component = Component(
     probes=probes,
     membership=Membership(data=lambda context: (state(context.layer),)),
     rules=Rules(check=check, weaknesses=weaknesses, files=files, outage=outage),
-    releases=Releases(source=source, recipe=recipe, prepared=prepared, command=command, weaknesses=served_archives),
+    releases=Releases(source=source, recipe=recipe, prepared=prepared, command=command, weaknesses=site_weaknesses),
     drills=Drills(faults=faults),
 )

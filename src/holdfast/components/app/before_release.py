@@ -3,23 +3,33 @@
 import json
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
+from hashlib import sha256
 
 from holdfast.components.app.environment import variables
-from holdfast.components.app.spec import AppOptions, called, folders, home
+from holdfast.components.app.spec import AppOptions, called, folders, home, state
 from holdfast.model.component import Context
 from holdfast.model.fields import seconds
-from holdfast.model.parts import File, Once, Package, Part
+from holdfast.model.parts import Directory, File, Once, Package, Part
 from holdfast.model.probes import Output
-from holdfast.model.recipe import places
 from holdfast.model.restore import Prepared
-from holdfast.model.spec import Layer, Source
+from holdfast.model.spec import Layer
 from holdfast.model.sql import Migrations, SqlTerms
 from holdfast.model.templates import program, render
 from holdfast.model.terms import LocalSqlTerms
 
 
-def before_release(context: Context, source: Source, runner: str) -> Iterator[Part]:
-    """Yield the part that runs the command of a release, and the files that it needs. No unit reads any of them."""
+def before_package(context: Context, runner: str) -> Iterator[Part]:
+    """Yield the same for a package. A design knows no version of it, so the command is the release."""
+    layer, options = context.layer, AppOptions.of(context.layer)
+    if options.package and options.before_release:
+        digest = sha256(f"{options.package}\n{options.before_release}".encode()).hexdigest()
+        # For the notes, where its database keeps none.
+        yield Directory(home(layer))
+        yield from before_release(context, digest, state(layer), runner)
+
+
+def before_release(context: Context, digest: str, folder: str, runner: str) -> Iterator[Part]:
+    """Yield the part that runs the command of a release in a folder, and the files that it needs."""
     layer, options = context.layer, AppOptions.of(context.layer)
     if not options.before_release:
         return
@@ -42,12 +52,12 @@ def before_release(context: Context, source: Source, runner: str) -> Iterator[Pa
     yield File(settings, json.dumps(facts, indent=1) + "\n")
     content = render(__package__, "app.env.j2", variables=variables(context))
     yield File(environment, content, mode=0o600, sensitive=True)
-    folder = places(home(layer), source.digest)[0]
     yield Once(
-        f"before release {folder.rpartition('/')[2]}",
-        (_program(layer), settings, "run", source.digest, folder, options.before_release),
-        unless=(_program(layer), settings, "known", source.digest),
-        mark=(_program(layer), settings, "mark", source.digest),
+        f"before release {digest[:12] if options.package else folder.rpartition('/')[2]}",
+        (_program(layer), settings, "run", digest, folder, options.before_release),
+        unless=(_program(layer), settings, "known", digest),
+        mark=(_program(layer), settings, "mark", digest),
+        reads=tuple(sorted(options.settings)),
     )
 
 

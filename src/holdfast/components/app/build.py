@@ -1,13 +1,15 @@
 """The application on one host: its files, its environment, its unit."""
 
+import shlex
 from collections.abc import Iterator
 
-from holdfast.components.app.before_release import before_release
+from holdfast.components.app.before_release import before_package, before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
 from holdfast.components.app.containers import image_check
-from holdfast.components.app.environment import given_names, secret, variables
+from holdfast.components.app.environment import for_settings, given_names, secret, variables
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
+from holdfast.components.app.shared_folders import MERGE_TIMEOUT_S, can_share, shared_parts
 from holdfast.components.app.spec import (
     AppOptions,
     asked_as,
@@ -17,16 +19,19 @@ from holdfast.components.app.spec import (
     folders,
     home,
     ids_of,
+    is_closed,
     port_of,
     shards,
     state,
     unit,
 )
-from holdfast.components.app.units import ended_program, folders_file, pins_file, ports_file, run_file, unit_file
+from holdfast.components.app.units import ended_program, pins_file, ports_file, run_file, unit_file
 from holdfast.components.app.workers import needs, restart_s, worker_parts
+from holdfast.components.app.writable import scratch
 from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.egress import UntrustedUser
 from holdfast.model.folders import owner, shared
+from holdfast.model.mailing import barred_ports, mail_of
 from holdfast.model.parts import (
     Archive,
     Directory,
@@ -66,27 +71,30 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         for each in spec.caches_of(layer)
         for need in (Need("local-cache", each.name, scope="here"), Need("cache", each.name, flow=False))
     )
-    terms = HttpTerms(options.health, asked_as(spec, layer, host), options.domains, options.path)
+    closed = is_closed(spec, layer)
+    terms = HttpTerms(options.health, asked_as(spec, layer, host), options.domains, options.path, closed)
     servers = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
     # On a new server its files come back before it starts.
     files = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()
-    shared_layers = options.shared_files(spec).values()
+    shared_layers = sorted({*options.shared_files(spec).values()})
     everywhere = tuple(Need("shared-folder", each, scope="here", flow=False) for each in shared_layers)
     # It believes what the edge says of visitors.
     offers = (Offer(terms, port_of(layer), trusting=True), *_files(spec, layer, host))
     agreeing = needs(layer)
+    mail = (Need("mail", scope="here"),) if mail_of(spec, layer) else ()
     return Declaration(
         offers,
-        (*data, *cache, *servers, *files, *everywhere, *agreeing),
+        (*data, *cache, *servers, *files, *everywhere, *agreeing, *mail),
         user=called(layer),
-        untrusted=(_untrusted(layer), BUILDER),
+        untrusted=(_untrusted(spec, layer), BUILDER),
         identities=tuple(need.kind for need in agreeing),
     )
 
 
-def _untrusted(layer: Layer) -> UntrustedUser:
+def _untrusted(spec: Spec, layer: Layer) -> UntrustedUser:
     ids = ids_of(layer) if AppOptions.of(layer).image else None
-    return UntrustedUser(user(layer), ("local-sql", "local-cache", "cache-shard"), ids)
+    uses = ("local-sql", "local-cache", "cache-shard", *(("mail",) if mail_of(spec, layer) else ()))
+    return UntrustedUser(user(layer), uses, ids, layer.name, barred_ports(spec, layer))
 
 
 def user(layer: Layer) -> User:
@@ -121,24 +129,31 @@ def build(context: Context) -> tuple[Part, ...]:
         *((Directory(home(layer), group=called(layer), mode=0o750),) if directory(layer) != state(layer) else ()),
         *(
             Directory(each, owner=called(layer), group=called(layer), mode=0o750)
-            for each in folders(context.spec, layer)
+            for each in (*folders(context.spec, layer), *scratch(layer))
             # That one is made by its unit, which also gives the user all that is below; for a container it makes all.
             if each != state(layer) and not options.image
         ),
         File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
         *((image_check(),) if options.image else ()),
         File(runner(layer), run_file(context), mode=0o755),
-        *_settings(layer),
-        *folders_file(context),
+        *_settings(context),
+        *shared_parts(context),
         *pins_file(context),
         *php_parts(context),
         *_release(context),
         systemd_unit(unit(layer), web),
         ports_file(context, unit(layer)),
         File(ended_program(layer), render(__package__, "ended.sh.j2", name=called(layer)), mode=0o755),
-        Unit(unit(layer), verify=mount_point_check(context.spec, layer), timeout_s=restart_s(layer)),
+        _web_unit(context),
         *worker_parts(context),
     )
+
+
+def _web_unit(context: Context) -> Unit:
+    layer, sharing = context.layer, can_share(context)
+    checks = [shlex.join(each) for each in (mount_point_check(context.spec, layer), sharing) if each]
+    verify = ("sh", "-c", " && ".join(checks)) if checks else ()
+    return Unit(unit(layer), verify=verify, timeout_s=restart_s(layer) + (MERGE_TIMEOUT_S if sharing else 0))
 
 
 def _generated(layer: Layer, variable: str) -> Secret:
@@ -147,11 +162,12 @@ def _generated(layer: Layer, variable: str) -> Secret:
     return Secret(secret(layer, variable), kept=why)
 
 
-def _settings(layer: Layer) -> Iterator[Part]:
+def _settings(context: Context) -> Iterator[Part]:
     """Yield the user's own files where a package looks for its settings. There may be passwords in them."""
+    layer = context.layer
     for number, (path, own) in enumerate(sorted(AppOptions.of(layer).settings.items())):
         name = f"{called(layer)}/settings/{number}"
-        yield Secret(name, file=own)
+        yield Secret(name, file=own, variables=for_settings(context))
         yield File(
             path,
             value(name),
@@ -173,14 +189,14 @@ def _packages(options: AppOptions) -> list[str]:
 def _release(context: Context) -> tuple[Part, ...]:
     source = context.spec.sources.get(context.layer.name)
     if source is None:
-        return ()
+        return tuple(before_package(context, runner(context.layer)))
     # One folder for each release, so that a rollback only turns the link back.
     root = home(context.layer)
     (own, needed), (folder, beside) = contents(source.digest), places(root, source.digest)
     return (
         *((Archive(beside, source.name, needed, unit=unit(context.layer)),) if needed else ()),
         Archive(folder, source.name, own, beside, unit(context.layer)),
-        *before_release(context, source, runner(context.layer)),
+        *before_release(context, source.digest, folder, runner(context.layer)),
         Link(f"{root}/current", folder, unit=unit(context.layer), effect=Effect.RESTART),
     )
 

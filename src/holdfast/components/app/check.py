@@ -5,12 +5,13 @@ from collections.abc import Iterator
 from itertools import permutations
 
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
+from holdfast.components.app.writable import problems
 from holdfast.model.fields import shown
 from holdfast.model.folders import shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 
 # What is done with an application's directory.
-OF_SOURCE = ("before_release", "build", "build_packages", "build_secrets")
+OF_SOURCE = ("build", "build_packages", "build_secrets")
 
 # What is done to files of an application, but not to an image.
 OF_FILES = ("build", "build_packages", "build_secrets", "packages", "php", "settings")
@@ -22,6 +23,7 @@ GIVEN = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return what is wrong with the options of an application."""
     found = (*_name(layer), *_origin(spec, layer), *_port(layer), *_environment(spec, layer), *_database(spec, layer))
+    found += tuple(problems(spec, layer))
     return (*found, *_cache(spec, layer), *_domains(spec, layer), *_ids(spec, layer), *_files(spec, layer))
 
 
@@ -33,21 +35,24 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
 
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:
-    """Yield folders that would be one and the same, those that a second site would lack, and nested mounts."""
-    # The site could put a link in the place of the inner one. systemd would mount where that leads, also for root's
-    # commands. (Of other applications nothing is mounted below what they can write.)
-    for outer, inner in permutations(AppOptions.of(layer).files if AppOptions.of(layer).php else (), 2):
-        if inner.startswith(f"{outer}/"):
+    """Yield folders that cannot be kept as the file says, and those that a second site would lack."""
+    options = AppOptions.of(layer)
+    found = options.shared_files(spec)
+    if spec.sites and set(options.files) - set(found):
+        hint = "add a layer of kind files, and mark no folder as local"
+        yield _at(layer, "files", "only shared files follow to a second site", hint)
+    for folder in options.local:
+        if folder not in options.files:
+            yield _at(layer, "local", f"{folder} is not among the folders under files", "name it there, too")
+    for outer, inner in permutations(options.files, 2):
+        # A PHP site could put a link in the place of the inner one. systemd would mount where that leads, also for
+        # root's commands. (Of other applications nothing is mounted below what they can write.)
+        if inner.startswith(f"{outer}/") and options.php:
             hint = f"name only {outer}, or only folders inside it"
             yield _at(layer, "files", f"{inner} is inside {outer}: the folders of a PHP site cannot be nested", hint)
-    found = AppOptions.of(layer).shared_files(spec)
-    if spec.sites and set(AppOptions.of(layer).files) - set(found):
-        yield _at(layer, "files", "only shared files follow to a second site", "add a layer of kind files")
-    for folder, name in found.items():
-        first = next(each for each in found if found[each] == name)
-        if folder != first:
-            hint = "an application has one folder in each layer of kind files: add another layer"
-            yield _at(layer, "files", f"{first} and {folder} would both be the shared folder {name}", hint)
+        elif inner.startswith(f"{outer}/") and outer in found:
+            hint = f"name only one of them, or add local: [{outer}]"
+            yield _at(layer, "files", f"{inner} lies in the shared folder {outer}", hint)
 
 
 def _ids(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
@@ -95,7 +100,7 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 def _image(spec: Spec, layer: Layer) -> Iterator[Problem]:
     options = AppOptions.of(layer)
     if folder := next(iter(shared(spec, layer)), ""):
-        hint = "keep uploads in the database or an object storage, or run the application without a container"
+        hint = f"add local: [{folder}], and keep uploads in the database or an object storage"
         yield _at(layer, "files", f"a container cannot use the shared folder {folder}", hint)
     for key in OF_FILES:
         if getattr(options, key):

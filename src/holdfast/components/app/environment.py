@@ -36,13 +36,25 @@ def variables(context: Context) -> dict[str, str]:
         **_caches(context),
         **{name: _servers(context, layer) for name, layer in shards(context.spec, context.layer).items()},
     }
+    found = {name: systemd_value(text) for name, text in {**_everywhere(context), **provided}.items()}
+    return dict(sorted((found | _given(context)).items()))
+
+
+def for_settings(context: Context) -> tuple[tuple[str, str], ...]:
+    """Return the variables that the user's settings files may name: those that are the same on all hosts."""
+    return tuple(sorted((_everywhere(context) | _given(context)).items()))
+
+
+def _everywhere(context: Context) -> dict[str, str]:
     options, inside = AppOptions.of(context.layer), inside_only(context.layer)
     own = {name: literal(text) for name, text in options.environment.items() if name not in inside}
     own |= {name: value(secret(context.layer, name)) for name in options.secrets}
     # An engine may have further words for its address; where the user has given one of them, that holds.
-    found = {name: systemd_value(text) for name, text in {**_database(context), **own, **provided}.items()}
-    found |= {name: value(given(context.layer.name, name).name) for name in given_names(context)}
-    return dict(sorted(found.items()))
+    return _database(context) | own
+
+
+def _given(context: Context) -> dict[str, str]:
+    return {name: value(given(context.layer.name, name).name) for name in given_names(context)}
 
 
 def given_names(context: Context) -> tuple[str, ...]:
@@ -57,6 +69,9 @@ def _database(context: Context) -> dict[str, str]:
         return {}
     account, terms, route = servers[0].need.account, servers[0].offer.terms, routes[0].offer
     login = SqlLogin(account, value(terms.secret(account)), route.port, route.terms.replica_port, AUTHORITY)
+    if not AppOptions.of(context.layer).database_tls:
+        leader_port, replica_port = route.terms.plain_ports
+        login = replace(login, leader_port=leader_port, replica_port=replica_port, authority="")
     if terms.stand_in and context.spec.rotation is Phase.ACCEPT:
         # In the next phase the account's password changes, and only then the application, which starts later.
         login = replace(login, stand_in=terms.stand_in(account), password=value(new(terms.secret(account))))

@@ -9,12 +9,13 @@ from collections.abc import Iterator
 
 from holdfast.components.app.environment import AUTHORITY, cache
 from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
+from holdfast.model import programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.parts import Effect, File, Package, Part, value
 from holdfast.model.recipe import places
 from holdfast.model.spec import Layer, Spec
-from holdfast.model.templates import render
+from holdfast.model.templates import program, render
 
 # What PHP sites suppose to be there, because those who host them have it.
 EXTENSIONS = tuple(
@@ -31,6 +32,8 @@ MODULES = (
     *("alias", "dir", "env", "expires", "ext_filter", "headers", "macro", "mime", "negotiation", "rewrite"),
     *("setenvif", "remoteip", "proxy", "proxy_fcgi"),
 )
+# What is made of `.htaccess` files at each start.
+TRANSLATED = f"{RUN}/htaccess"
 _NO_LINKS = """for path; do
     [ ! -L "$0/$path" ] || { echo "$path is a symbolic link in this release: files must name real folders"; exit 1; }
 done"""
@@ -49,7 +52,11 @@ def php_parts(context: Context) -> Iterator[Part]:
     release, entry = f"{home(layer)}/current", context.spec.entry
     # The way from a release; a package has a path of its own.
     root = posixpath.normpath(posixpath.join(release, options.php))
-    words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH, "run": RUN}
+    # A staging copy runs what it has written itself, except in the folders of its original.
+    original = context.spec.layers.get(layer.owner, layer)
+    uploads = [seen for _, seen in mounts(context.spec, original, f"{home(original)}/current")]
+    words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH, "run": RUN, "translated": TRANSLATED}
+    words |= {"author": "nobody" if layer.owner else called(layer), "staged": layer.owner}
     server = render(
         __package__,
         "apache.conf.j2",
@@ -57,7 +64,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         port=port_of(layer),
         root=root,
         root_pattern=re.escape(root),
-        uploads=[seen for _, seen in mounts(context.spec, layer, release)],
+        uploads=uploads,
         modules=MODULES,
         **words,
     )
@@ -72,8 +79,11 @@ def php_parts(context: Context) -> Iterator[Part]:
         __package__, "php.ini.j2", handler=handler, path=path or state(layer), body_max=entry.max_body_size.upper()
     )
     yield _setting(layer, "php/holdfast.ini", ini)
-    program = render(__package__, "php.sh.j2", root=root, **words)
-    yield File(php_command(layer), program, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    translator = f"{programs.LIBRARY}/{called(layer)}-htaccess"
+    yield from programs.shared("holdfast.model.htaccess")
+    yield File(translator, program(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    start = render(__package__, "php.sh.j2", root=root, uploads=uploads, translator=translator, **words)
+    yield File(php_command(layer), start, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
 
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:

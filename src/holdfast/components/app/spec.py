@@ -28,6 +28,8 @@ SettingsFile = Annotated[
     str, matching(r"/etc/[a-z0-9][\w.-]*/(\w[\w.-]*/)*\w[\w.-]*", "a file below /etc/NAME, without hidden ones")
 ]
 
+PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/redmine")]
+
 # The path that says how an application is, unless it has another one.
 HEALTH = "/healthz"
 
@@ -116,7 +118,12 @@ class AppOptions(SiteOptions):
     settings: dict[SettingsFile, str] = Field(
         default_factory=dict,
         description="Maps a package's configuration paths to your files beside the cluster file: "
-        "{/etc/wordpress/config-default.php: wordpress.php}.",
+        "{/etc/wordpress/config-default.php: wordpress.php}. In them, @@DB_PASSWORD@@ stands for that variable.",
+    )
+    writable: tuple[PackageFolder, ...] = Field(
+        default=(),
+        description="Folders of the package that it writes to, such as /var/cache/redmine. Each host has its own, "
+        "without a backup, unless the path ends in a folder under files.",
     )
     port: int | None = Field(
         default=None,
@@ -151,7 +158,7 @@ class AppOptions(SiteOptions):
     before_release: ShellCommand = Field(
         default="",
         description="Shell command for database migrations. It runs once per release, before any host switches to "
-        "it. It must be safe to run twice, because it is retried if a lock blocks it.",
+        "it; with a package, once per command. It must be safe to run twice: it is retried if a lock blocks it.",
     )
     longest_lock: Duration = Field(
         default="10s",
@@ -168,6 +175,20 @@ class AppOptions(SiteOptions):
     database: str = Field(
         default="", description="Layer of kind database that it uses, or none; needed when the file has several."
     )
+    closed_until_import: bool = Field(
+        default=False,
+        description="Visitors get a 503 until `holdfast import` has brought its data, so that no stranger finishes "
+        "its installer. Its jobs rest until then.",
+    )
+    database_tls: bool = Field(
+        default=True,
+        description="Set to false for a program that cannot be told to use TLS. It then speaks to its own host in "
+        "the clear, and the host encrypts from there.",
+    )
+
+    def lacks_tls(self, database: str) -> bool:
+        """Tell whether it speaks to a layer of kind database without TLS."""
+        return not self.database_tls and self.database in ("", database)
 
     @property
     def needs_dcs(self) -> bool:
@@ -226,6 +247,11 @@ def ids_of(layer: Layer) -> tuple[int, int]:
     """Return the first and the last number that users and groups of an application's containers have on its host."""
     first = FIRST_ID + IDS * layer.number_below(RANGES)
     return first, first + IDS - 1
+
+
+def is_closed(spec: Spec, layer: Layer) -> bool:
+    """Tell whether an application still waits for its import."""
+    return AppOptions.of(layer).closed_until_import and layer.name not in spec.imported
 
 
 def asked_as(spec: Spec, layer: Layer, host: Host) -> str:

@@ -5,6 +5,7 @@ import shlex
 from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options, linkless
 from holdfast.components.app.php import RUN, mounts
 from holdfast.components.app.recipes import INSTALLED
+from holdfast.components.app.shared_folders import MERGE_TIMEOUT_S, merge_command, shared_program
 from holdfast.components.app.spec import (
     PINNED,
     AppOptions,
@@ -16,8 +17,9 @@ from holdfast.components.app.spec import (
     port_of,
     state,
 )
+from holdfast.components.app.writable import scratch, writable
 from holdfast.model.component import Context
-from holdfast.model.folders import ROOT, shared
+from holdfast.model.folders import ROOT
 from holdfast.model.parts import File, literal
 from holdfast.model.quoting import systemd_word
 from holdfast.model.recipe import contents
@@ -49,13 +51,16 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
         image_check=IMAGE_CHECK,
-        mounts=mounts(context.spec, layer, f"{home(layer)}/current"),
+        mounts=_mounts(context, f"{home(layer)}/current"),
+        scratch=scratch(layer),
         sockets=RUN if AppOptions.of(layer).php else "",
         pins=_pins(context),
         pin=_pin_program(layer),
         shared=shared_program(context),
         shared_by=[each.offer.terms.unit for each in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
+        merge=merge_command(context),
+        merge_s=MERGE_TIMEOUT_S,
         command=literal(systemd_words(command)),
         directory=directory(layer),
         environment=environment_file(layer),
@@ -88,14 +93,18 @@ def run_file(context: Context) -> str:
         options = literal(" ".join(container_options(context)))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}
-    seen = mounts(context.spec, layer, "$directory")
+    seen = _mounts(context, "$directory")
     return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, pins=_pins(context), **words)
+
+
+def _mounts(context: Context, release: str) -> tuple[tuple[str, str], ...]:
+    return (*mounts(context.spec, context.layer, release), *writable(context.spec, context.layer))
 
 
 def _pins(context: Context) -> dict[str, str]:
     """Return the mounted folders that lie in the application's own one, and where root keeps hold of each."""
     layer = context.layer
-    own = (each for each, _ in mounts(context.spec, layer, "") if each.startswith(f"{state(layer)}/"))
+    own = (each for each, _ in _mounts(context, "") if each.startswith(f"{state(layer)}/"))
     return {
         each: f"{PINNED}/{called(layer)}/{each.removeprefix(f'{state(layer)}/').replace('/', '+')}.d" for each in own
     }
@@ -112,22 +121,8 @@ def pins_file(context: Context) -> tuple[File, ...]:
     if AppOptions.of(layer).image:
         own = {"own": state(layer), "view": linkless(layer), "folders": folders(context.spec, layer)}
         return (File(_pin_program(layer), render(__package__, "volume.sh.j2", **words, **own), mode=0o755),)
-    text = render(__package__, "mounts.sh.j2", pins=pins, **words)
+    text = render(__package__, "mounts.sh.j2", pins=pins, scratch=scratch(layer), **words)
     return (File(_pin_program(layer), text, mode=0o755),) if pins else ()
-
-
-def shared_program(context: Context) -> str:
-    """Return the program that waits for the shared folders of an application, "" when it names none."""
-    layer = context.layer
-    return f"/usr/local/lib/holdfast/{called(layer)}-folders" if shared(context.spec, layer) else ""
-
-
-def folders_file(context: Context) -> tuple[File, ...]:
-    """Return that program, if there is one."""
-    layer, path = context.layer, shared_program(context)
-    found = [(f"{state(layer)}/{name}", where) for name, where in shared(context.spec, layer).items()]
-    text = render(__package__, "folders.sh.j2", name=called(layer), folders=found, sites=bool(context.spec.sites))
-    return (File(path, text, mode=0o755),) if path else ()
 
 
 def systemd_words(command: str) -> str:

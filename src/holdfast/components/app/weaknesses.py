@@ -1,9 +1,5 @@
 """Weaknesses of an application that its options show before it runs."""
 
-import posixpath
-import re
-from collections.abc import Iterable
-
 from holdfast.components.app.build import account
 from holdfast.components.app.spec import AppOptions
 from holdfast.model.component import Context
@@ -12,26 +8,11 @@ from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.storage import BackupOptions
 
-# Archives at the top of a site, or whose names say what they are. Those further down are mostly downloads.
-_ARCHIVE = re.compile(r"(?i)([^/]*|.*(backup|dump|export).*)\.(7z|rar|tar|tgz|zip|tar\.\w+)")
-
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Return what a command that waits for a shell, a single host, or a single zone of them would cost."""
-    return (*_unread(layer), *_unsaved(spec, layer), *_alone(spec, layer), *_moving(layer), *_unasked(spec))
-
-
-def served_archives(layer: Layer, names: Iterable[str]) -> tuple[Finding, ...]:
-    """Name the archives in a PHP site's document root that look like copies of the site."""
-    options = AppOptions.of(layer)
-    if not options.php or options.package:
-        return ()
-    below = (posixpath.relpath(f"/{name}", f"/{options.php}") for name in names)
-    found = [each for each in below if not each.startswith(".") and _ARCHIVE.fullmatch(each)]
-    if not found:
-        return ()
-    what = f"anybody can download {shown(found[0])}" + (f" and {len(found) - 1} more archives" if found[1:] else "")
-    return (Finding(what, f"layers.{layer.name}.source", "move copies of the site out of its folder"),)
+    files = (*_unsaved(spec, layer), *_unshared(spec, layer))
+    return (*_unread(layer), *files, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
 
 
 def outage(context: Context, loss: Loss) -> Outage:
@@ -66,6 +47,16 @@ def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     if not AppOptions.of(layer).files or spec.of_kind("backup"):
         return ()
     return (Finding("nobody saves these files", f"layers.{layer.name}.files", "add backup: {} under layers"),)
+
+
+def _unshared(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+    options = AppOptions.of(layer)
+    folders = ", ".join(each for each in options.files if each not in (*options.local, "."))
+    if not folders or len(layer.hosts) < 2 or options.image or spec.of_kind("files"):
+        return ()
+    what = f"what one host writes to {folders} is missing on the others"
+    remedy = f"add uploads: {{kind: files}} under layers; or if that is right, local: [{folders}]"
+    return (Finding(what, f"layers.{layer.name}.files", remedy),)
 
 
 def _unasked(spec: Spec) -> tuple[Finding, ...]:

@@ -6,7 +6,7 @@ What runs once in the cluster hangs on one target, which the guard of one host s
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, Job, Worker, called, unit
+from holdfast.components.app.spec import AppOptions, Job, Worker, called, is_closed, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import seconds
@@ -90,7 +90,9 @@ def worker_parts(context: Context) -> Iterator[Part]:
             stop_s = seconds(one.stop_within) if kind == "worker" else JOB_STOP_S
             words = {"title": title, "owner": owner, "stop_s": stop_s, "single": True, "pause_max": PAUSE_MAX}
             words |= {"job": own, "record": f"{guard_program(layer)} {settings_file(layer)}"} if kind == "job" else {}
-            text = unit_file(context, name, one.command, **words)
+            # A job must not act on data that has only half arrived.
+            rests = kind == "job" and is_closed(context.spec, layer)
+            text = unit_file(context, name, "true" if rests else one.command, **words)
             yield File(f"{UNITS}/{name}", text, unit=guard(layer), effect=Effect.RESTART)
             yield ports_file(context, name)
     yield from guard_parts(context)

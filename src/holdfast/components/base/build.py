@@ -16,7 +16,8 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.programs import host_library
-from holdfast.model.spec import Host, Ssh
+from holdfast.model.spec import Host
+from holdfast.model.ssh import Ssh
 from holdfast.model.templates import program, render
 
 PROBE = "/usr/local/lib/holdfast/base-probe"

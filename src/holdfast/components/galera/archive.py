@@ -130,3 +130,8 @@ def open_copy(context: Context, database: str, target: tuple[str, ...], asked: d
         return None
     task = open_copy_task(context.member, tool("restored_copy", *target), context.layer.name, "opened", asked)
     return Copy(task, ("runuser", "-u", USER, "--", "mariadb", f"--socket={COPY_SOCKET}"))
+
+
+def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
+    """Print one database from the backups."""
+    return tool("dump", *target, name) if database == context.member.component and store_of(context) else None

@@ -102,7 +102,7 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
 def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one member."""
     modules = {name.rpartition(".")[2] for name in submodules(f"{__package__}.service")}
-    unwanted = {"switchover", *(() if context.spec.sites else SITE_MODULES)}
+    unwanted = {"relay", "switchover", *(() if context.spec.sites else SITE_MODULES)}
     programs = (
         *package(__package__, PACKAGE, ("__init__", *sorted(modules - unwanted))),
         File(f"{LIBRARY}/{PACKAGE}/{SWITCHOVER}.py", program(__package__, "switchover")),

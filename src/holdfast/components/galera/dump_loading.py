@@ -5,10 +5,11 @@ would stay when it ends too early.
 """
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 
-from holdfast.components.galera.dump_rules import CODE, Translation, default_of, words
+from holdfast.components.galera.dump_rules import CODE, Translation, default_of, texts, words
 from holdfast.components.galera.names import beside, replaced
-from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Statement, Talk, batched
+from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Edit, Statement, Talk, batched
 
 # What the dump has set ends where its rows are in; nothing of ours depends on it.
 _OWN_SETTINGS = b"SET NAMES utf8mb4, sql_mode = '', foreign_key_checks = 0"
@@ -24,6 +25,19 @@ _THINGS = {
     "OTHER ENGINE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE ENGINE <> 'InnoDB' AND TABLE_SCHEMA = ",
     "TABLE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND TABLE_SCHEMA = ",
 }
+# What MySQL, older servers and users without privileges refuse. Rows, which begin their lines so, are left alone.
+_PORTABLE = r"""
+/^(INSERT INTO |\()/b
+1{/enable the sandbox mode/d}
+/^ALTER DATABASE /d
+s/DEFINER=`[^`]*`@`[^`]*` ?//
+s/(utf8mb[34])_uca1400_ai_ci/\1_unicode_520_ci/g
+/SET sql_mode /{s/NO_AUTO_CREATE_USER,//;s/,?NO_AUTO_CREATE_USER//}
+"""
+_DUMP = """set -o pipefail
+mariadb-dump --single-transaction --routines --events --hex-blob --skip-add-locks -- "$1" | LC_ALL=C sed -E "$0"
+"""
+DUMP_COMMAND = ("bash", "-c", _DUMP, _PORTABLE)
 
 
 def known(begin: bytes) -> bool:
@@ -46,11 +60,11 @@ def present(database: str) -> Talk[tuple[str, ...]]:
 
 
 def count(database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]]:
-    """Return how many rows the tables have."""
-    there = yield from _names("TABLE", database)
+    """Return how many rows the tables have that were loaded beside."""
+    there = yield from _names("TABLE", beside(database))
     found: dict[str, int | None] = {}
     for table in tables:
-        question = f"SELECT count(*) FROM {_name(database)}.{_name(table)}"  # noqa: S608 (names are quoted)
+        question = f"SELECT count(*) FROM {_name(beside(database))}.{_name(table)}"  # noqa: S608 (names are quoted)
         rows = (yield _ask(question)) if table in there else ()
         found[table] = rows[0][0] if isinstance(rows, tuple) and rows else None
     return found
@@ -62,9 +76,11 @@ def clean(database: str) -> Talk[None]:
         yield _ask(f"DROP DATABASE IF EXISTS {_name(each)}")
 
 
-def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
+def load(
+    pieces: Iterable[bytes], database: str, replace: bool, edit: Edit | None = None
+) -> Talk[Talk[tuple[str, ...]]]:
     """Load a dump beside; return what puts it into the place of all that is there."""
-    aside, code, translation = beside(database), list[Statement](), Translation(counts=False)
+    aside, code, translation = beside(database), list[Statement](), Translation(counts=False, edit=edit)
     if replace and (stuck := (yield from _names("OTHER ENGINE", database))):
         raise DumpError(f"{stuck[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it")
     yield from clean(database)
@@ -75,12 +91,12 @@ def load(pieces: Iterable[bytes], database: str, replace: bool) -> Talk[Talk[tup
         if verb == "SET" or what in CODE:
             code.append(batch)
         yield Ask(batch.text, batch.line, may_fail=verb == "SET")
+    yield Ask(_OWN_SETTINGS)
     return _put_in_place(database, translation.collation, code, replace)
 
 
 def _put_in_place(database: str, collation: str, code: Iterable[Statement], replace: bool) -> Talk[tuple[str, ...]]:
     aside, old = beside(database), replaced(database)
-    yield Ask(_OWN_SETTINGS)
     # A table with a trigger cannot be moved.
     yield from _drop(aside, "TRIGGER")
     moves = yield from _moves(aside, database)
@@ -138,4 +154,6 @@ DUMPS = Dumps(
     load=load,
     count=count,
     clean=clean,
+    texts=texts,
+    editing=lambda edit: partial(load, edit=edit),
 )

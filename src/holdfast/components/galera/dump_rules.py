@@ -3,9 +3,10 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
-from holdfast.components.galera.dump_text import STRING, statements
-from holdfast.model.dump import Contents, DumpError, Statement
+from holdfast.components.galera.dump_text import STRING, statements, texts_in, with_texts
+from holdfast.model.dump import Contents, DumpError, Edit, Statement
 
 # Galera tells rows apart by their key, so a table without one gets this column. Nobody sees it who does not name it.
 ROW = "holdfast_row"
@@ -23,6 +24,11 @@ _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
 _PRIMARY = re.compile(rb"\bPRIMARY\s+KEY\b", re.IGNORECASE)
 _NUMBERED = re.compile(rb"`([^`]+)`[^`,]*?\bAUTO_INCREMENT\b(?!\s*=)", re.IGNORECASE)
+# The first column of a key. InnoDB counts only in such a column; MyISAM also in a later one, for each group apart.
+_LEADING = re.compile(
+    rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
+)
+_OWN_KEY = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
 _KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
 # What a statement is said to be before one sees its first two words.
@@ -82,14 +88,22 @@ def rows_in(insert: bytes) -> int:
     return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
 
 
+def texts(pieces: Iterable[bytes], table: str) -> Iterator[bytes]:
+    """Yield the texts in the rows of a table. Raises DumpError."""
+    for each in statements(pieces):
+        if (found := _INSERT.match(each.text)) and name_in(found) == table:
+            yield from texts_in(each.text)
+
+
 class Translation:
     """Goes through a dump from its beginning, and knows what it has seen. ``counts``: rows, too, which takes time."""
 
-    def __init__(self, *, counts: bool = True) -> None:
-        self._counts = counts
+    def __init__(self, *, counts: bool = True, edit: Edit | None = None) -> None:
+        self._counts, self._edit = counts, edit
         self.contents = Contents()
         self._database = ""
         self._without_key: set[str] = set()
+        self._leading: dict[str, set[bytes]] = {}
         self._collations = Counter[str]()
         self._last = b""
 
@@ -121,7 +135,7 @@ class Translation:
             raise DumpError(f"{why}: make the dump with mysqldump or mariadb-dump")
         if found := _INSERT.match(text):
             self.contents.add(name_in(found), rows_in(text) if self._counts else 0)
-            return text
+            return with_texts(text, partial(self._edit, name_in(found))) if self._edit else text
         verb, what = words(text)
         if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or what in ("DATABASE", "SCHEMA")):
             self._choose(statement)
@@ -175,7 +189,9 @@ class Translation:
         self.contents.add(name, 0)
         self._collations.update(map(_text, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
         head, text = text[: found.end()], _SETTINGS.sub(self._setting(name), text[found.end() :])
-        return head + self._key(name, text) + text
+        self._leading[name] = set()
+        text = self._key(name, text) + text
+        return head + self._counter_key(name, text, b"KEY") + text
 
     def _setting(self, table: str) -> Callable[[re.Match[bytes]], bytes]:
         def change(found: re.Match[bytes]) -> bytes:
@@ -197,18 +213,33 @@ class Translation:
         self._without_key.add(table)
         return _ADDED
 
+    def _counter_key(self, table: str, clauses: bytes, verb: bytes) -> bytes:
+        """Return the key that InnoDB needs for an AUTO_INCREMENT column, if the table has none yet."""
+        bare, leading = _STRING.sub(b"", clauses), self._leading.setdefault(table, set())
+        leading.update(each.lower() for each in (*_LEADING.findall(bare), *_OWN_KEY.findall(bare)))
+        if not (found := _NUMBERED.search(bare)) or found[1].lower() in leading:
+            return b""
+        leading.add(found[1].lower())
+        self.contents.note("got a key on its AUTO_INCREMENT column, which now counts through the whole table", table)
+        return verb + b" (`" + found[1] + b"`), "
+
     def _altered(self, text: bytes, found: re.Match[bytes]) -> bytes:
-        """Return a change of a table; when it brings a key, ours goes."""
-        name, rest = name_in(found), text[found.end() :]
+        """Return a change of a table, with the keys that it needs."""
+        name = name_in(found)
+        rest = self._instead_of_ours(name, text[found.end() :])
+        return text[: found.end()] + self._counter_key(name, rest, b"ADD KEY") + rest
+
+    def _instead_of_ours(self, name: str, rest: bytes) -> bytes:
+        """Return the clauses of a change; when they bring a primary key, ours goes."""
         if name not in self._without_key:
-            return text
+            return rest
         bare = _STRING.sub(b"", rest)
         numbered = _NUMBERED.search(bare)
         if not _PRIMARY.search(bare) and not numbered:
-            return text
+            return rest
         self._without_key.discard(name)
         own = b"" if _PRIMARY.search(bare) or not numbered else b"ADD PRIMARY KEY (`" + numbered[1] + b"`), "
-        return text[: found.end()] + _DROPPED + own + rest
+        return _DROPPED + own + rest
 
 
 def words(text: bytes) -> tuple[str, str]:

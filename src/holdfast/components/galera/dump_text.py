@@ -4,7 +4,7 @@ Dumps come from mysqldump, mariadb-dump, phpMyAdmin, Adminer and others, so line
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
 from holdfast.model.dump import Statement, Text
@@ -17,6 +17,13 @@ _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 _CODE = (b"/*!", b"/*M!")
 # So much must be seen of what stops the search to know what it is.
 _SIGN = 4
+# A text in a row, or a name, which may have a quote in it.
+_LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'", re.DOTALL)
+_ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
+_SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")
+_ESCAPES = {b"\\": rb"\\", b"'": rb"\'", b"\0": rb"\0", b"\n": rb"\n", b"\r": rb"\r", b"\x1a": rb"\Z"}
+_MEANINGS = {each: sign for sign, each in _ESCAPES.items()} | {rb"\t": b"\t", rb"\b": b"\b"}
+_MEANINGS |= {each: each for each in (rb"\%", rb"\_")}
 
 
 @cache
@@ -49,6 +56,26 @@ def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
             text.take(len(delimiter))
             if statement:
                 yield Statement(statement, line)
+
+
+def texts_in(insert: bytes) -> Iterator[bytes]:
+    """Yield the texts of a statement as the database would keep them."""
+    return (_unescaped(each[1]) for each in _LITERAL.finditer(insert) if each[1] is not None)
+
+
+def with_texts(insert: bytes, change: Callable[[bytes], bytes]) -> bytes:
+    """Return a statement with other texts. Those that do not change stay as they are written."""
+
+    def literal(found: re.Match[bytes]) -> bytes:
+        if not found[1] or (new := change(old := _unescaped(found[1]))) == old:
+            return found[0]
+        return b"'" + _SPECIAL.sub(lambda sign: _ESCAPES[sign[0]], new) + b"'"
+
+    return _LITERAL.sub(literal, insert)
+
+
+def _unescaped(text: bytes) -> bytes:
+    return _ESCAPED.sub(lambda found: _MEANINGS.get(found[0], found[0][1:]), text)
 
 
 def _end(text: Text, delimiter: bytes) -> int:

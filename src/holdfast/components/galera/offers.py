@@ -3,11 +3,12 @@
 from collections.abc import Mapping
 
 from holdfast.components.galera.dialect import DIALECT
-from holdfast.components.galera.dump_loading import DUMPS
+from holdfast.components.galera.dump_loading import DUMP_COMMAND, DUMPS
 from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT
 from holdfast.components.galera.settings import parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
+from holdfast.model.templates import program, render
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
@@ -15,17 +16,13 @@ def environment(login: SqlLogin) -> Mapping[str, str]:
     return {
         "DATABASE_URL": _url(login, login.leader_port),
         "DATABASE_REPLICA_URL": _url(login, login.replica_port),
-        "DB_HOST": login.host,
-        "DB_PORT": str(login.leader_port),
-        "DB_NAME": login.account,
-        "DB_USER": login.account,
-        "DB_PASSWORD": login.password,
-        "DB_SSL_CA": login.authority,
+        **login.pieces,
     }
 
 
 def _url(login: SqlLogin, port: int) -> str:
-    return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}?ssl-ca={login.authority}"
+    tls = f"?ssl-ca={login.authority}" if login.authority else ""
+    return f"mysql://{login.account}:{login.password}@{login.host}:{port}/{login.account}{tls}"
 
 
 def sql(options: GaleraOptions) -> SqlTerms:
@@ -38,7 +35,18 @@ def sql(options: GaleraOptions) -> SqlTerms:
         account=ACCOUNT,
         secrets=SECRETS,
         dialect=DIALECT,
+        relay=program(__package__, "relay"),
         dumps=DUMPS,
+        dump_command=DUMP_COMMAND,
         max_sessions=int(parameters(options)[1]["max_connections"]),
         all_write=every,
+        standalone=_standalone(options),
     )
+
+
+def _standalone(options: GaleraOptions) -> str:
+    """Return the program of a server for a staging copy, with those parameters that change what a statement means."""
+    given = {name: text.strip("'") for each in parameters(options) for name, text in each.items()}
+    meaning = ("sql_mode", "character_set_", "collation_", "lower_case_", "default_time_zone", "log_bin_trust_")
+    chosen = [f"--{name}={text}" for name, text in given.items() if name.startswith(meaning)]
+    return render(__package__, "standalone.sh.j2", parameters=chosen, force_key=given["innodb_force_primary_key"])

@@ -7,7 +7,7 @@ from uuid import NAMESPACE_DNS, uuid5
 
 from holdfast.components.gluster.spec import FolderOptions
 from holdfast.model.component import Context, Declaration, Offer, Peer
-from holdfast.model.folders import ROOT, mounted, own_part, owner, users
+from holdfast.model.folders import ROOT, mounted, owner, shared, users
 from holdfast.model.parts import (
     Directory,
     Effect,
@@ -185,12 +185,11 @@ def _steps(context: Context) -> Iterator[Part]:
 
 
 def _folders(context: Context) -> Iterator[Part]:
-    """Yield what makes the folder of each application. A number is all that a shared folder knows of an owner."""
+    """Yield what makes the folders of each application. A number is all that a shared folder knows of an owner."""
     for site in users(context.spec, context.layer):
-        if context.host.name in site.hosts:
-            path = own_part(context.layer.name, site)
-            words = (PROGRAM, "folder", MOUNT, path, str(owner(site)))
-            yield Step(f"the shared folder of {site.name}", words, ("test", "-d", path), timeout_s=MADE_WITHIN_S)
+        for name, path in shared(context.spec, site).items() if context.host.name in site.hosts else ():
+            words, is_there = (PROGRAM, "folder", MOUNT, path, str(owner(site))), ("test", "-d", path)
+            yield Step(f"the shared folder {name} of {site.name}", words, is_there, timeout_s=MADE_WITHIN_S)
 
 
 def data(context: Context) -> tuple[str, ...]:

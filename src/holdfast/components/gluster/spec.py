@@ -45,7 +45,7 @@ def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
 def _users(spec: Spec, layer: Layer) -> Iterator[Problem]:
     sites = users(spec, layer)
     if layer.hosts and not sites:
-        hint = f"name it in one: files: [{layer.name}]"
+        hint = "name a folder under `files` of one, and not under `local`: files: [uploads]"
         yield Problem(("layers", layer.name), f"no application uses the folder {layer.name}", hint, on_key=True)
     for site in sites:
         for other in spec.of_kind(site.kind):

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from holdfast.components.haproxy import web
+from holdfast.components.haproxy import relays, web
 from holdfast.components.haproxy.alerts import ALERTS, CHARTS, RECORDS
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, systemd_drop_in, value
+from holdfast.model.parts import Directory, Effect, File, Package, Part, Step, Unit, User, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Problem, ShardedOptions, Spec
 from holdfast.model.sql import HttpCheck, SqlTerms
 from holdfast.model.templates import render
@@ -16,6 +16,8 @@ from holdfast.model.terms import CacheTerms, LocalCacheTerms, LocalSqlTerms, Ter
 LEADER_PORT, REPLICA_PORT, CACHE_PORT, METRICS_PORT = 5000, 5001, 5002, 8405
 # Of a database with a name of its own: one of so many pairs, which follows from the name.
 FIRST_PORT, PAIRS = 7000, 200
+# The same for its relay, if it has one.
+RELAY_PORT, FIRST_RELAY_PORT = 5003, 27000
 # The same for caches, each with one port.
 FIRST_CACHE_PORT, CACHES = 20000, 6000
 # Visitors leave room for sessions with the data.
@@ -90,6 +92,12 @@ def ports_of(layer: Layer) -> tuple[int, int]:
     return first, first + 1
 
 
+def relay_ports_of(layer: Layer) -> tuple[int, int]:
+    """Return the same for clients without TLS."""
+    first = RELAY_PORT if layer.name == layer.kind else FIRST_RELAY_PORT + 2 * layer.number_below(PAIRS)
+    return first, first + 1
+
+
 def cache_port_of(layer: Layer) -> int:
     """Return where clients on this host reach the primary of a cache."""
     return CACHE_PORT if layer.name == layer.kind else FIRST_CACHE_PORT + layer.number_below(CACHES)
@@ -129,14 +137,15 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     """It uses every ``sql``, ``cache`` and ``http`` server, and offers the right one to its own host."""
     offers: list[Offer[Terms]] = []
     needs: list[Need] = []
-    ports = []
+    ports: list[int] = []
     for layer in _used_databases(spec, host.name):
         leader_port, replica_port = ports_of(layer)
-        offers.append(Offer(LocalSqlTerms(replica_port), leader_port, layer=layer.name))
+        plain = relay_ports_of(layer) if layer in relays.relayed(spec, host.name) else ()
+        offers.append(Offer(LocalSqlTerms(replica_port, plain), leader_port, layer=layer.name))
         needs.append(Need("sql", layer.name, optional=True))
         if spec.sites:
             needs.append(Need("sql", layer.name, scope="other site", optional=True))
-        ports.append(replica_port)
+        ports += (replica_port, *plain)
     for layer in _caches(spec, host.name):
         offers.append(Offer(LocalCacheTerms(), cache_port_of(layer), layer=layer.name))
         needs.append(Need("cache", layer.name, optional=True))
@@ -166,9 +175,19 @@ def build(context: Context) -> tuple[Part, ...]:
             ),
         ),
         Unit(UNIT, verify=("haproxy", "-c", "-q", "-f", CONFIG)),
+        *_relays(context),
         # An apply that was cut off may have left a server out of use; the next one puts it back first.
         *((Step("all servers in use", (web.DRAIN, "back-all"), (web.DRAIN, "none-out")),) if edge else ()),
     )
+
+
+def _relays(context: Context) -> Iterator[Part]:
+    programs = {each.need.layer: each.offer.terms.relay for each in context.bound(SqlTerms)}
+    if layers := relays.relayed(context.spec, context.host.name):
+        yield User(relays.USER)
+    for layer in layers:
+        routes = dict(zip(relay_ports_of(layer), ports_of(layer), strict=True))
+        yield from relays.parts(layer, programs[layer.name], routes)
 
 
 def _servers_program(context: Context) -> File:

@@ -2,7 +2,7 @@
 
 import csv
 import io
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from holdfast.model.probes import Output, Reading, State
 
@@ -68,6 +68,15 @@ def _complaint(farm: str, up: list[str], total: int) -> str:
     if not up:
         return f"no {what} is reachable"
     return "" if len(up) == 1 else f"{' and '.join(up)} both say they are the {what}"
+
+
+def read_relays(output: Output, units: Sequence[str]) -> Reading:
+    """Read the state of each relay's unit."""
+    if len(states := output.stdout.split()) != len(units):
+        return Reading(State.UNKNOWN, reason=output.silence)
+    if ended := [unit for unit, state in zip(units, states, strict=True) if state != "active"]:
+        return Reading(State.DEGRADED, reason=f"{ended[0]} does not run: applications without TLS have no database")
+    return Reading(State.OK)
 
 
 def read_drained(output: Output) -> Reading:

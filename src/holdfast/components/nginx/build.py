@@ -7,7 +7,7 @@ from holdfast.components.nginx import listeners
 from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, names_of
-from holdfast.model.component import Context, Declaration, Drain, Need, Offer
+from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
 from holdfast.model.parts import (
     Certificate,
@@ -23,6 +23,7 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.staging import VISITOR, StagingTerms
 from holdfast.model.templates import render
 from holdfast.model.terms import BalancerTerms, EntryTerms, HttpTerms, LogFileTerms, PublicCertificateTerms
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
@@ -30,6 +31,8 @@ from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_
 UNIT, USER = "nginx.service", "www-data"
 CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
+# Before the name of a staging copy.
+PASSWORDS = "/etc/nginx/htpasswd-"
 RELOAD = "/usr/local/lib/holdfast/edge-reload"
 VISITORS = f"{FOLDER}/visitors.nft"
 # A mark: a reload is about to come.
@@ -71,7 +74,8 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     entries = (Offer(terms, HTTPS_PORT, public=True), Offer(terms, HTTP_PORT, public=True))
     # Without an application nginx is still a sound server: it answers 502 until the first is there.
     public = Need("public-certificate", optional=True, flow=False)
-    needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public)
+    copies = (Need("staging", first=False, optional=True),) if spec.stagings else ()
+    needs = (Need("http", first=False, flow=False), Need("balancer", first=False), public, *copies)
     offers, admissions = (*entries, Offer(ACCESS_LOG, NOWHERE_PORT)), listeners.admissions(NginxOptions.of(layer))
     declared = Declaration(offers, needs, ports=(NOWHERE_PORT,), user=USER, admissions=admissions)
     return with_relay(declared) if spec.sites else declared
@@ -98,6 +102,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_certificate(context),
         *_relay_identity(context),
         Directory(FOLDER),
+        *map(_staging_password, context.bound(StagingTerms)),
         *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
@@ -109,6 +114,12 @@ def build(context: Context) -> tuple[Part, ...]:
 
 def _ipv6(server: listeners.Listeners) -> File:
     return _reloading(server.ipv6_file, render(__package__, "listen.conf.j2", listeners=server.ports))
+
+
+def _staging_password(copy: Binding[StagingTerms]) -> File:
+    """Read at each request. It is random, so a hash would add nothing."""
+    line = f"{VISITOR}:{{PLAIN}}{value(copy.offer.terms.secret)}\n"
+    return File(f"{PASSWORDS}{copy.server.component}", line, group=USER, mode=0o640, sensitive=True)
 
 
 def _upload_limit() -> tuple[Part, ...]:
@@ -144,6 +155,9 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "options": options,
         "routes": routes(context),
         "anything": anything(context),
+        "closed": sorted({each.server.component for each in context.bound(HttpTerms) if each.offer.terms.closed}),
+        "copies": context.bound(StagingTerms),
+        "passwords": PASSWORDS,
         "nowhere_port": NOWHERE_PORT,
         "closing": CLOSING,
         "no_room": NO_ROOM,

@@ -6,7 +6,7 @@ from holdfast.components.pgbackrest.inventory import inventory
 from holdfast.components.pgbackrest.probes import probes
 from holdfast.components.pgbackrest.spec import check, files, place, places, weaknesses
 from holdfast.components.pgbackrest.state import state_copies
-from holdfast.components.pgbackrest.tasks import back_up, open_copy, prove, restore_part
+from holdfast.components.pgbackrest.tasks import back_up, dump, open_copy, prove, restore_part
 from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 from holdfast.model.storage import BackupOptions
 
@@ -30,6 +30,7 @@ component = Component(
         prove=prove,
         open_copy=open_copy,
         restore_part=restore_part,
+        dump=dump,
         state_copies=state_copies,
     ),
     drills=Drills(faults=faults),

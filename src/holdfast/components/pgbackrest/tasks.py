@@ -47,3 +47,9 @@ def open_copy(context: Context, database: str, target: tuple[str, ...], asked: d
     )
     socket = f"{terms.socket_folder}/{PurePosixPath(terms.data).name}-copy"
     return Copy(task, ("runuser", "-u", terms.system_user, "--", "psql", "-h", socket))
+
+
+def dump(context: Context, database: str, target: tuple[str, ...], name: str) -> tuple[str, ...] | None:
+    """Print one database from the backups; None when the host has none of it."""
+    is_here = any(each.server.component == database for each in here(context))
+    return (PROGRAM, "dump", database, *target, "--part", name) if is_here else None

@@ -6,6 +6,7 @@ from typing import Any
 
 from holdfast.components.postgres.certificates import certificates
 from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic, max_connections
+from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
 from holdfast.components.postgres.names import (
     ACCOUNT,
     CONFIGURATION,
@@ -30,6 +31,7 @@ from holdfast.model.parts import (
     Secret,
     Step,
     Unit,
+    literal,
     running_unit,
     systemd_drop_in,
     value,
@@ -45,7 +47,7 @@ from holdfast.model.thresholds import connection_limit
 # What all databases of a host share: programs, and what these have in common.
 PACKAGE = "postgres_tool"
 MODULES = (
-    *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions"),
+    *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
     *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
     *("former_data", "replay"),
@@ -97,6 +99,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *_guard(context),
         *_maintenance(context),
         *_steps(context),
+        *_extensions(context),
     )
 
 
@@ -125,7 +128,8 @@ def _packages(context: Context) -> tuple[Package, ...]:
     # Patroni only recommends the client of its dcs. Both are programs in Python, which are read at the start.
     read = (Package(name, names.unit) for name in ("patroni", _dcs_terms(context).client_package))
     server = (f"postgresql-{names.version}", f"postgresql-client-{names.version}")
-    return (*read, *(Package(name) for name in (*server, "python3", "curl", "jq")))
+    extensions = (each.package for each in with_required(PostgresOptions.of(context.layer).extensions))
+    return (*read, *(Package(name) for name in dict.fromkeys((*server, *extensions, "python3", "curl", "jq"))))
 
 
 def _file(path: str, template: str, *, early: bool = False, mode: int = 0o644, **values: object) -> File:
@@ -322,11 +326,34 @@ def _roles(context: Context) -> str:
     return _json({"roles": roles})
 
 
+def _extensions(context: Context) -> tuple[Part, ...]:
+    """Return the list of extensions, and the step that creates them; nothing without any."""
+    names, options = own_names(context), PostgresOptions.of(context.layer)
+    wanted = [
+        {
+            "name": each.name,
+            "databases": [literal(str(options.parameters[CRON_DATABASE]))]
+            if each.name == CRON
+            else accounts(context),
+            "by_owner": each.by_owner,
+            "is_preloaded": each.is_preloaded,
+        }
+        for each in with_required(options.extensions)
+    ]
+    file, tool = f"{names.folder}/extensions.json", names.program("extensions")
+    step = Step(f"extensions{_of_layer(context)}", (*tool, "apply", file), (*tool, "check", file), timeout_s=900.0)
+    return (File(file, _json(wanted)), step) if wanted else ()
+
+
+def _of_layer(context: Context) -> str:
+    """Return how the names of its steps end: those of one host differ."""
+    return "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
+
+
 def _steps(context: Context) -> tuple[Part, ...]:
     names, url = own_names(context), api_url(context)
     check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
-    # Steps of one host have different names.
-    own = "" if context.layer.name == context.layer.kind else f" of {context.layer.name}"
+    own = _of_layer(context)
     return (
         Step(
             f"shared configuration{own}",

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from holdfast.components.postgres.extensions import parameters_for
 from holdfast.components.postgres.parameter_checks import needs_restart, text_of
 from holdfast.components.postgres.spec import FOLLOWING_HOSTS, SHARED_BUFFERS, PostgresOptions
 from holdfast.model.parts import literal
@@ -19,7 +20,7 @@ TTL_S, LOOP_WAIT_S, RETRY_TIMEOUT_S = 20, 1, 5
 # old one is on a replica. Of the usual 16 MB that took a second.
 SEGMENT_MB = 2
 # How the files of a new database are made.
-INITDB = (
+FORMAT = (
     "encoding=UTF8",
     # Sorting that no update of the C library changes.
     "locale-provider=builtin",
@@ -27,9 +28,8 @@ INITDB = (
     "locale=C.UTF-8",
     "data-checksums",
     f"wal-segsize={SEGMENT_MB}",
-    "auth-local=peer",
-    "auth-host=scram-sha-256",
 )
+INITDB = (*FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
 _PARAMETERS: Mapping[str, str] = {
@@ -130,7 +130,8 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
     certificate = {"ssl_cert_file": f"{tls}/host.crt", "ssl_key_file": f"{tls}/host.key"}
     # A segment that is not full is archived after 30 s: so much is lost at most when all servers are.
     kept = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
-    return {**_PARAMETERS, **certificate, **following, **kept, **given}
+    needed = parameters_for(options.extensions, given)
+    return {**_PARAMETERS, **certificate, **following, **kept, **given, **needed}
 
 
 def max_connections(options: PostgresOptions) -> int:

@@ -1,11 +1,22 @@
 """How a PostgreSQL dump comes into a running database: in one transaction, so that it is there as a whole or not."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from holdfast.components.postgres.dump_archive import MAGIC
+from holdfast.components.postgres.dump_extensions import (
+    CLEARING,
+    HELD,
+    PLACES,
+    REPLACEABLE,
+    SETTINGS,
+    advice,
+    created_by,
+    filled_by,
+)
 from holdfast.components.postgres.dump_rules import Translation, first_words, is_tried
-from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Refusal, Rows, Talk, batched
+from holdfast.components.postgres.names import AS_POSTGRES, Names
+from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Refusal, Rows, Statement, Talk, batched
 
 # No limit of the server for forgotten sessions holds for one that is at work.
 _BEGIN = """
@@ -21,11 +32,7 @@ JOIN pg_catalog.pg_namespace AS place ON place.oid = relnamespace
 WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND {_OWN} AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend
     WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = one.oid AND deptype = 'e') ORDER BY 1
 """  # noqa: S608
-_SCHEMAS = f"SELECT nspname FROM pg_catalog.pg_namespace WHERE {_OWN} ORDER BY 1"  # noqa: S608
-_EXTENSIONS = f"""
-SELECT extname FROM pg_catalog.pg_extension
-JOIN pg_catalog.pg_namespace AS place ON place.oid = extnamespace WHERE {_OWN} ORDER BY 1
-"""  # noqa: S608
+_SCHEMAS = f"SELECT nspname FROM pg_catalog.pg_namespace WHERE {_OWN} AND oid NOT IN ({HELD}) ORDER BY 1"  # noqa: S608
 _BEFORE = " before the import"
 
 
@@ -53,12 +60,30 @@ def present(_database: str) -> Talk[tuple[str, ...]]:
 def count(_database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]]:
     """Return how many rows the tables have, without those of others that inherit from them."""
     found: dict[str, int | None] = {}
-    for table in tables:
+    # A dump has only those rows of an extension's table that the extension did not bring.
+    settings = _rows((yield _ask(SETTINGS)))
+    conditions = {table: own_rows for table, own_rows, *_ in settings}
+    closed = _closed(settings)
+    for table in (each for each in tables if each not in closed):
         # A name as the dump writes it, found by a pattern that takes nothing else.
-        question = f"SELECT count(*) FROM ONLY {table}"  # noqa: S608
+        question = f"SELECT count(*) FROM ONLY {table} {conditions.get(table, '')}".rstrip()  # noqa: S608
+        # A refusal must not end the transaction of the load.
+        yield _ask("SAVEPOINT counted")
         rows = yield Ask(question.encode(), may_fail=True)
+        yield _ask("ROLLBACK TO counted; RELEASE counted")
         found[table] = None if isinstance(rows, Refusal) else int(rows[0][0])
     return found
+
+
+def blocks() -> Talk[bool]:
+    """Tell whether there are extensions: then a load must drop tables first, which locks them."""
+    return bool(_rows((yield _ask(REPLACEABLE))) or _rows((yield _ask(CLEARING))))
+
+
+def dump_command(names: Names) -> tuple[str, ...]:
+    """Return what prints a database as plain SQL, without owners and rights."""
+    without = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_NOTES}")
+    return (*AS_POSTGRES, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *without)
 
 
 def load(pieces: Iterable[bytes], _database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:
@@ -66,21 +91,48 @@ def load(pieces: Iterable[bytes], _database: str, replace: bool) -> Talk[Talk[tu
     refused: list[str] = []
     yield _ask(_BEGIN)
     yield _ask(f"DROP SCHEMA IF EXISTS {_NOTES} CASCADE")
+    dropped = (yield from _drop_extensions()) if replace else ()
     former = (yield from _put_aside()) if replace else ()
+    places: dict[str, str] = dict(_rows((yield _ask(PLACES))))
+    closed = _closed(_rows((yield _ask(SETTINGS))))
     try:
-        for each in batched(Translation().steps(pieces)):
+        for each in batched(_without(closed, Translation().steps(pieces))):
             if not is_tried(each.text):
                 yield Ask(each.text, each.line, each.rows)
-                continue
-            yield _ask("SAVEPOINT tried")
-            answer = yield Ask(each.text, each.line, may_fail=True)
-            yield _ask("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
-            if isinstance(answer, Refusal) and not first_words(each.text).startswith("SET"):
-                refused.append(f"line {each.line}: {answer.message}")
+            elif why := (yield from _tried(each, places)):
+                refused.append(f"line {each.line}: {why}")
     except DumpError as error:
         # What was left out is often why something else cannot be made.
         raise DumpError("\n".join((str(error), *(f"refused before: {each}" for each in refused)))) from None
+    for extension in dropped:
+        # The cluster file may want one that the dump does not have.
+        again = f"SET search_path = public; CREATE EXTENSION IF NOT EXISTS {_name(extension)} CASCADE"
+        yield from _tried(Statement(again.encode(), 0), places)
     return _put_in_place(former, refused)
+
+
+def _without(tables: Container[str], statements: Iterable[Statement]) -> Iterator[Statement]:
+    """Yield the statements that fill none of some tables."""
+    for each in statements:
+        if filled_by(each.text) not in tables:
+            yield each
+        else:
+            for _ in each.rows or ():
+                pass
+
+
+def _tried(statement: Statement, places: Mapping[str, str]) -> Talk[str]:
+    """Run a statement that a dump may do without; return what the user should know of it, if anything."""
+    yield _ask("SAVEPOINT tried")
+    answer = yield Ask(statement.text, statement.line, may_fail=True)
+    yield _ask("ROLLBACK TO tried" if isinstance(answer, Refusal) else "RELEASE tried")
+    cure = advice(statement.text, places)
+    if not isinstance(answer, Refusal):
+        return cure if created_by(statement.text)[0] in places else ""
+    if cure:
+        # The server's hints are for superusers.
+        return f"{answer.message.splitlines()[0]}: {cure}"
+    return "" if first_words(statement.text).startswith(("SET", "COMMENT")) else answer.message
 
 
 def _put_in_place(former: Iterable[str], refused: Iterable[str]) -> Talk[tuple[str, ...]]:
@@ -92,19 +144,33 @@ def _put_in_place(former: Iterable[str], refused: Iterable[str]) -> Talk[tuple[s
     return tuple(refused)
 
 
+def _drop_extensions() -> Talk[tuple[str, ...]]:
+    """Drop the application's own extensions, as a database has each only once. Whoever uses one waits."""
+    extensions = tuple(str(row[0]) for row in _rows((yield _ask(REPLACEABLE))))
+    for extension in extensions:
+        yield _ask(f"DROP EXTENSION IF EXISTS {_name(extension)} CASCADE")
+    return extensions
+
+
 def _put_aside() -> Talk[tuple[str, ...]]:
     """Give all schemas other names; until the end everybody else sees the former ones."""
+    # The schema of an extension that stays must keep its name, so it is emptied. Whoever uses it waits.
+    for (statement,) in _rows((yield _ask(CLEARING))):
+        yield _ask(statement)
+    for table, own_rows, is_open, is_table in _rows((yield _ask(SETTINGS))):
+        if is_open and is_table:
+            yield _ask(f"DELETE FROM {table} {own_rows}")  # noqa: S608
     schemas = tuple(str(row[0]) for row in _rows((yield _ask(_SCHEMAS))))
-    # A database has an extension once only: the dump brings those that it needs. Whoever uses one waits.
-    for (extension,) in _rows((yield _ask(_EXTENSIONS))):
-        if isinstance((yield Ask(f"DROP EXTENSION {_name(extension)} CASCADE".encode(), may_fail=True)), Refusal):
-            why = f"extension {extension} belongs to the superuser, so the application cannot replace all"
-            raise DumpError(f"{why}. Drop its tables yourself (holdfast tunnel database), then leave out --replace")
     for schema in schemas:
         yield _ask(f"ALTER SCHEMA {_name(schema)} RENAME TO {_name(schema + _BEFORE)}")
-    yield _ask("CREATE SCHEMA public")
+    yield _ask("CREATE SCHEMA IF NOT EXISTS public")
     yield _ask("GRANT USAGE ON SCHEMA public TO PUBLIC")
     return schemas
+
+
+def _closed(settings: Rows) -> set[str]:
+    """Return the tables of extensions that the application may not write to; a load leaves them out."""
+    return {table for table, _, is_open, _ in settings if not is_open}
 
 
 def _rows(answer: Rows | Refusal) -> Rows:
@@ -127,4 +193,5 @@ DUMPS = Dumps(
     present=present,
     load=load,
     count=count,
+    blocks=blocks,
 )

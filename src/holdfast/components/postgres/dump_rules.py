@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from holdfast.components.postgres.dump_archive import MAGIC, text_of
+from holdfast.components.postgres.dump_extensions import created_by, must_be_listed
 from holdfast.components.postgres.dump_text import STRING, statements
 from holdfast.model.dump import Contents, DumpError, Statement
 
@@ -49,7 +50,8 @@ _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
 _OWNER = re.compile(rb"\bOWNER\s+TO\s+(" + _PART + rb")\s*$", re.IGNORECASE)
 # Only a superuser may make some of these, and other things of a dump seldom need them.
 TRIED = {"SET", "CREATE EXTENSION", "CREATE PUBLICATION", "ALTER PUBLICATION", "CREATE EVENT", "ALTER EVENT",
-         "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL"}  # fmt: skip
+         "CREATE POLICY", "CREATE SERVER", "CREATE FOREIGN", "CREATE LANGUAGE", "CREATE PROCEDURAL",
+         "COMMENT SCHEMA"}  # fmt: skip
 
 
 def first_words(text: bytes) -> str:
@@ -99,6 +101,8 @@ class Translation:
         text, words = statement.text, first_words(statement.text)
         if found := _SETTING.match(text):
             self.contents.note("left out, as settings of the old database", _text(found[1]))
+        if (extension := created_by(text)[0]) and must_be_listed(extension):
+            self.contents.note("left out unless the database layer has it under extensions", extension)
         if found := _UNLOGGED.match(text):
             self.contents.note("unlogged no longer, as a switchover would empty it", _text(found[1]))
             return self._kept(Statement(b"CREATE " + text[found.end() :], statement.line))

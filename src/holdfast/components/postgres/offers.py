@@ -3,14 +3,15 @@
 from collections.abc import Mapping
 
 from holdfast.components.postgres.alerts import ALERTS
+from holdfast.components.postgres.defaults import FORMAT
 from holdfast.components.postgres.dialect import DIALECT
-from holdfast.components.postgres.dump_loading import DUMPS
+from holdfast.components.postgres.dump_loading import DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
 from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
-from holdfast.model.templates import program
+from holdfast.model.templates import program, render
 from holdfast.model.terms import Terms
 
 
@@ -32,24 +33,29 @@ def _sql(names: Names, max_sessions: int) -> SqlTerms:
         account=ACCOUNT,
         secrets=names.secrets,
         dialect=DIALECT,
+        relay=program(__package__, "relay"),
         dumps=DUMPS,
+        dump_command=dump_command(names),
         max_sessions=max_sessions,
         stand_in=stand_in,
+        standalone=render(__package__, "standalone.sh.j2", programs=names.programs, initdb=FORMAT),
         migrations=Migrations(program(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )
 
 
 def environment(login: SqlLogin) -> Mapping[str, str]:
-    """Return the variables by which an application finds its database."""
+    """Return the variables by which an application finds its database: whole, or in pieces."""
     return {
         "DATABASE_URL": _url(login, login.leader_port),
         "DATABASE_REPLICA_URL": _url(login, login.replica_port),
+        **login.pieces,
     }
 
 
 def _url(login: SqlLogin, port: int) -> str:
     server = f"postgresql://{login.stand_in or login.account}:{login.password}@{login.host}:{port}"
-    return f"{server}/{login.account}?sslmode=verify-full&sslrootcert={login.authority}"
+    mode = f"verify-full&sslrootcert={login.authority}" if login.authority else "disable"
+    return f"{server}/{login.account}?sslmode={mode}"
 
 
 def _wal(names: Names) -> WalTerms:

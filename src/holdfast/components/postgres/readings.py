@@ -44,6 +44,9 @@ def _warnings(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> Iterator[
     yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ()))
     if hindrance.get("has_unlogged") and _role(own) == "leader":
         yield Code.TABLE_UNLOGGED, _UNLOGGED
+    if names := ", ".join(hindrance.get("unavailable", ())):
+        cure = "add it to extensions in the cluster file and apply, or drop it"
+        yield Code.EXTENSION_MISSING, f"a database uses {names}, for which this host has no package: {cure}"
 
 
 def _held(answer: Mapping[str, Any]) -> Reading:

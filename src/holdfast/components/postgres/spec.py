@@ -6,6 +6,7 @@ from typing import Literal
 
 from pydantic import Field
 
+from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, unknown
 from holdfast.components.postgres.parameter_checks import amount, fault_of, text_of
 from holdfast.model.component import Context
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
@@ -65,12 +66,15 @@ RESERVED = ("config", "tls")
 
 
 class PostgresOptions(Options):
-    """Options of the layer: number of synchronous replicas, and any further PostgreSQL parameter."""
+    """Options of the layer: number of synchronous replicas, extensions, and any further PostgreSQL parameter."""
 
     version: Literal[17] = Field(default=17, description="Major version: the one of the Debian release.")
     sync_replicas: int = Field(default=1, ge=1, description="How many replicas a commit waits for.")
     early_failover: bool = Field(
         default=False, description="A dead leader's host is fenced and deposed within seconds (three hosts or more)."
+    )
+    extensions: tuple[str, ...] = Field(
+        default=(), description="Extensions that every database gets, named as in CREATE EXTENSION: vector, postgis."
     )
     parameters: dict[str, Scalar] = Field(
         default_factory=dict, description="Further PostgreSQL parameters, by name; they win over the defaults."
@@ -102,6 +106,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
         message = f"sync_replicas is {wanted}, but {hosts} hosts have {most} replicas at most"
         yield Problem(("layers", layer.name, "sync_replicas"), message, f"write {most} or less, or add hosts")
     yield from _parameters(layer)
+    yield from _extensions(layer)
     yield from _archiving(spec, layer)
     if spec.site and hosts <= 1 and spec.promises.durability is Durability.PROTECTION:
         message = f"site {spec.site.name} could never write: commits wait for a replica there, and it has none"
@@ -124,6 +129,17 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
         if wrong:
             path = ("layers", layer.name, "parameters", name)
             yield Problem(path, wrong.message, wrong.hint, wrong.on_key)
+
+
+def _extensions(layer: Layer) -> Iterator[Problem]:
+    options = PostgresOptions.of(layer)
+    for number, name in enumerate(options.extensions):
+        path = ("layers", layer.name, "extensions", number)
+        if wrong := unknown(name):
+            yield Problem(path, wrong.message, wrong.hint)
+        elif name == CRON and CRON_DATABASE not in options.parameters:
+            hint = f"name it: parameters: {{{CRON_DATABASE}: app}}"
+            yield Problem(path, f"{CRON} can exist in one database only", hint)
 
 
 def _archiving(spec: Spec, layer: Layer) -> Iterator[Problem]:

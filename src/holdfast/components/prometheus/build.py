@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from holdfast.components.prometheus import routes, rules
 from holdfast.components.prometheus.alerts import CHARTS, LIMITS, OF_HOSTS, OF_MONITORING
-from holdfast.components.prometheus.spec import MetricsOptions, files, servers
+from holdfast.components.prometheus.spec import MetricsOptions, files, servers, service_files
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import put_aside
 from holdfast.model.monitoring import MetricsTerms, page_url
@@ -117,10 +117,14 @@ def _alertmanager(context: Context) -> Iterable[Part]:
         name = f"{layer.name}/{option.replace('.', '-')}"
         yield Secret(name, file=path)
         yield _secret(f"{FOLDER}/{option}", name)
+    for option, secret in service_files(context.spec, layer).items():
+        yield secret
+        yield _secret(f"{FOLDER}/service.{option}", secret.name)
     page = page_url(context.spec, MetricsOptions.of(layer))
     text = render(__package__, "words.tmpl.j2", cluster=context.spec.name, page=page)
     yield File(words, text, unit=ALERTS, effect=Effect.RELOAD)
-    yield _json(config, routes.configuration(MetricsOptions.of(layer), FOLDER, words, context.host.address), ALERTS)
+    told = routes.configuration(MetricsOptions.of(layer), FOLDER, words, context.host.address, context.spec.mail)
+    yield _json(config, told, ALERTS)
     peers = [context.spec.host(name) for name in servers(context.spec, layer) if name != context.host.name]
     arguments = render(
         __package__,

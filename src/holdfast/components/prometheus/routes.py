@@ -4,22 +4,27 @@ from typing import Any
 
 from holdfast.components.prometheus.alerts import DIED_LATELY
 from holdfast.components.prometheus.spec import MetricsOptions, Receiver
+from holdfast.model.mail import IMPLICIT_TLS_PORT, MailService
 from holdfast.model.parts import literal
 
-IMPLICIT_TLS = ":465"
 PEOPLE, HEARTBEAT, NOBODY = "people", "heartbeat", "nobody"
 
 
-def configuration(options: MetricsOptions, folder: str, words: str, address: str) -> dict[str, Any]:
+def configuration(
+    options: MetricsOptions, folder: str, words: str, address: str, service: MailService | None = None
+) -> dict[str, Any]:
     """Return the routes of alerts that a host sends.
 
     ``folder``: of addresses and passwords; ``words``: the file with the texts; ``address``: the host's own.
+    ``service``: takes the mail that names no server. Not through the relay: alerts must tell when that is stuck.
 
     What happens on several hosts within 10 s is one message, and so is its end. What a dead host causes is none.
     """
     people: dict[str, Any] = {"name": PEOPLE}
     for index, each in enumerate(options.alerts):
         kind, settings = _receiver(each, f"{folder}/alerts.{index}", address)
+        if service and each.mail and not each.mail.server:
+            settings |= _account(service, each.mail.sender, f"{folder}/service")
         people.setdefault(kind, []).append({"send_resolved": True, **settings})
     outside = [{"url_file": f"{folder}/heartbeat", "send_resolved": False}] if options.heartbeat else []
     dead = {"source_matchers": ['alertname="HostDown"']}
@@ -54,6 +59,19 @@ def configuration(options: MetricsOptions, folder: str, words: str, address: str
     }
 
 
+def _account(service: MailService, sender: str, path: str) -> dict[str, Any]:
+    """Return the settings by which mail goes to the cluster's mail service."""
+    name, port = service.endpoint
+    login = {"auth_username": literal(service.user), "auth_password_file": f"{path}.password"}
+    return {
+        "from": literal(sender or service.sender),
+        "smarthost": f"{name}:{port}",
+        "require_tls": bool(service.user or service.ca) and port != IMPLICIT_TLS_PORT,
+        **(login if service.user else {}),
+        **({"tls_config": {"ca_file": f"{path}.ca"}} if service.ca else {}),
+    }
+
+
 def _receiver(each: Receiver, path: str, address: str) -> tuple[str, dict[str, Any]]:
     """Return how somebody is told, in the engine's words. ``path``: what those of the files begin with."""
     title, text = '{{ template "title" . }}', '{{ template "text" . }}'
@@ -68,7 +86,7 @@ def _receiver(each: Receiver, path: str, address: str) -> tuple[str, dict[str, A
             "hello": f"[{address}]",
             **(login if each.mail.user else {}),
             # STARTTLS, that is: at port 465 everything is within TLS from the first byte.
-            "require_tls": bool(each.mail.user) and not server.endswith(IMPLICIT_TLS),
+            "require_tls": bool(each.mail.user) and not server.endswith(f":{IMPLICIT_TLS_PORT}"),
             "headers": {"Subject": title},
             "html": "",
             "text": text,

@@ -9,6 +9,7 @@ from pydantic import Field
 from holdfast.model.fields import Section, matching
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Note, Topic
+from holdfast.model.parts import Secret
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import Days, Server, Word
 
@@ -16,11 +17,11 @@ Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as 
 
 
 class Mail(Section):
-    """Mail, sent by a server of yours or of your provider."""
+    """Mail, sent by the cluster's mail service, or by another server."""
 
     to: tuple[Mailbox, ...] = Field(min_length=1, description="Who gets it.")
-    server: Server = Field(description="The mail server: NAME:PORT, as a rule with port 587 or 465.")
-    sender: Mailbox = Field(description="From whom it comes; many servers take only their own addresses.")
+    server: Server = Field(default="", description="NAME:PORT of a server other than that of `mail` at the top.")
+    sender: Mailbox = Field(default="", description="From whom it comes; required with `server`.")
     user: Word = Field(default="", description="Who logs in there.")
     password: str = Field(default="", description="File beside this one with the password.")
 
@@ -66,6 +67,12 @@ def files(layer: Layer) -> Mapping[str, str]:
     return {option: path for option, path in found.items() if path}
 
 
+def service_files(spec: Spec, layer: Layer) -> Mapping[str, Secret]:
+    """Return the files of the cluster's mail service by their options, if alerts use it."""
+    used = any(each.mail and not each.mail.server for each in MetricsOptions.of(layer).alerts)
+    return spec.mail.secrets if spec.mail and used else {}
+
+
 def servers(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the two hosts that keep metrics and send alerts, each by itself."""
     return spec.pair(layer.hosts)
@@ -76,7 +83,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
     return tuple(host.name for host in spec.hosts) if layer.hosts else ()
 
 
-def check(_spec: Spec, layer: Layer) -> Iterator[Problem]:
+def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
     """Refuse somebody who is told in no way, or in two."""
     for index, each in enumerate(MetricsOptions.of(layer).alerts):
         path = ("layers", layer.name, "alerts", index)
@@ -84,6 +91,11 @@ def check(_spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem(path, "it is one of mail, slack, teams and webhook", "write each as an item of its own")
         if each.mail and bool(each.mail.user) != bool(each.mail.password):
             yield Problem((*path, "mail"), "a user needs a password, and a password a user", "give both or none")
+        if each.mail and each.mail.server and not each.mail.sender:
+            yield Problem((*path, "mail"), "a server needs a sender", "add sender: holdfast@example.org")
+        if each.mail and not each.mail.server and (each.mail.user or not spec.mail):
+            hint = "add server" if each.mail.user else "name your mail service under mail, at the top of the file"
+            yield Problem((*path, "mail"), "there is no server to send this mail", hint)
 
 
 def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:

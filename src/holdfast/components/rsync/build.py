@@ -3,7 +3,7 @@
 import json
 
 from holdfast.model.component import Context, Declaration, Need, Peer
-from holdfast.model.folders import mounted, owner, users
+from holdfast.model.folders import mounted, owner, shared, users
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, value
 from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.site_state import REPORTS
@@ -63,7 +63,11 @@ def settings(context: Context) -> dict[str, object]:
         "layer": layer.name,
         "root": mounted(layer.name),
         "run": f"{REPORTS}/{layer.name}",
-        "owners": {each.name: owner(each) for each in users(spec, layer)},
+        "owners": {
+            path.rpartition("/")[2]: owner(site)
+            for site in users(spec, layer)
+            for path in shared(spec, site).values()
+        },
         "far": {name: spec.host(name).address for name in spec.other.layers[layer.name].hosts},
         "port": PORT,
         "tls": TLS,

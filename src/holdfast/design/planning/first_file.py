@@ -122,11 +122,11 @@ def _mapping(*options: str) -> str:
     return f"{{{', '.join(filter(None, options))}}}"
 
 
-def stamped(text: str) -> str:
+def stamped(text: str, stamp: str = _STAMP) -> str:
     """Return a text with a last line by which `untouched` knows it."""
-    return f"{text}{_STAMP}{sha256(text.encode()).hexdigest()[:12]}\n"
+    return f"{text}{stamp}{sha256(text.encode()).hexdigest()[:12]}\n"
 
 
-def untouched(text: str) -> bool:
+def untouched(text: str, stamp: str = _STAMP) -> bool:
     """Tell whether a text is as `stamped` left it."""
-    return text == stamped(text.rpartition(_STAMP)[0])
+    return text == stamped(text.rpartition(stamp)[0], stamp)

@@ -30,13 +30,11 @@ def move_plan(design: Design, application: str, move: Move) -> Iterator[str]:
     yield bullets(_basis(parts))
     steps = _steps(design, application, joined(list(parts)))
     yield "\n".join(f"{number}. {step}" for number, step in enumerate(steps, start=1))
-    tunnel = f" (`holdfast tunnel{_option(design, application)}` reaches the database)" if DATABASE in parts else ""
     yield (
         "**The way back.** Until DNS has changed, just reopen the old site: nothing is lost. After that, new data "
-        f"exists only in the cluster. Close the site again, copy {joined(list(parts))} back by hand{tunnel}, and "
-        "point DNS back. Holdfast has no command for this, so try it during the rehearsal."
-        + " An older database may refuse a newer dump."
-        * (DATABASE in parts)
+        f"exists only in the cluster. Close the site again, fetch {joined(list(parts))} with "
+        f"`holdfast export FOLDER{_option(design, application)}`, load that on the old server, and point DNS back. "
+        "Try it during the rehearsal." + " An older database may refuse a newer dump." * (DATABASE in parts)
     )
 
 
@@ -109,12 +107,14 @@ def _steps(design: Design, application: str, what: str) -> Iterator[str]:
     dump = f" Make the dump with `{export} >old.dump`." if export else ""
     yield (
         "**Two weeks before: build.** Set up the servers and your own application with `holdfast apply`; the import "
-        "brings no code. Settle the certificate, alerts and off-site backups now. The old site keeps running."
+        "brings no code. With `closed_until_import: true`, no visitor gets in before it. Settle the certificate, "
+        "alerts and off-site backups now. The old site keeps running."
     )
     yield (
         f"**One week before: rehearse.** Copy {what} to your computer, and time that.{dump} Run "
-        f"`holdfast import{words}{into} --replace`{each_folder}. Test the new site with mail and payments switched "
-        "off, because it now holds real data. Holdfast times the import and uses it in this plan from then on."
+        f"`holdfast import{words}{into} --replace`{each_folder}. Test the new site with `mail: catch` and with "
+        "payments switched off, because it now holds real data. Holdfast times the import and uses it in this plan "
+        "from then on."
     )
     yield "**Two days before: prepare.** Lower the TTL of your DNS records to 5 minutes. Announce the outage."
     yield "**On the day: close the old site,** and stop its scheduled jobs. The outage begins."

@@ -9,7 +9,6 @@ them: they never run twice. The settings name the key, the target and its units.
 import json
 import os
 import signal
-import socket
 import sys
 import threading
 import time
@@ -20,6 +19,7 @@ from typing import Any, NamedTuple
 
 from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError, Gateway, decoded, encoded
+from holdfast.host.notify import notify
 from holdfast.host.peers import credentials
 from holdfast.host.waiting import FOREVER
 
@@ -100,13 +100,6 @@ def systemctl(*words: str) -> str:
     # A stop waits for a job as long as its unit allows; the watchdog ends a guard that hangs.
     done = commands.systemctl(*words, timeout_s=FOREVER)
     return done.checked() if done.exit_code == commands.NOT_FOUND else done.stdout
-
-
-def notify(text: str) -> None:
-    """Tell systemd how this service is."""
-    if address := os.environ.get("NOTIFY_SOCKET"):
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
-            out.sendto(text.encode(), address.replace("@", "\0", 1))
 
 
 def say(text: str) -> None:

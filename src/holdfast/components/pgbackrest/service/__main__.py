@@ -8,6 +8,7 @@ pgbackrest-tool prove-now         the same, within the limits of the weekly unit
 pgbackrest-tool open DATABASE latest|time|xid|lsn|immediate [TARGET] [--timeline N]   a copy for people to look into
 pgbackrest-tool give DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part WORD…   a partial restore into the
                                   running database; the words are those of its own program
+pgbackrest-tool dump DATABASE latest|time|xid|lsn [TARGET] [--timeline N] --part NAME   prints one database as SQL
 pgbackrest-tool run               a full backup into the repository of this host, now
 pgbackrest-tool upkeep HH:MM      the backup that is due there, if one is; HH:MM (UTC) is when the daily one begins
 pgbackrest-tool refill            archive again the WAL that repositories have missed, until they have it
@@ -26,12 +27,12 @@ from .backups import back_up_now, upkeep
 from .engine import FOLDER
 from .listing import list_repositories
 from .restore_test import UNIT, results, run_restore_tests
-from .restored_copy import open_copy, partial_restore
+from .restored_copy import open_copy, partial_restore, print_dump
 from .restoring import is_backed_up, restore
 from .wal import refill
 
 # They start and stop units. All others run as the user of the databases and repositories.
-AS_ROOT = ("prove-now", "open", "give")
+AS_ROOT = ("prove-now", "open", "give", "dump")
 
 
 def main() -> None:
@@ -52,7 +53,7 @@ def main() -> None:
     restoring.add_argument("--timeline", type=int)
     restoring.add_argument("--database", default="", help="whose backup, when the folder is not its own")
     verbs.add_parser("has-backup").add_argument("data")
-    opening, partial = verbs.add_parser("open"), verbs.add_parser("give")
+    opening, partial = verbs.add_parser("open"), verbs.add_parser("give", aliases=["dump"])
     for verb in (opening, partial):
         verb.add_argument("database")
         verb.add_argument("wanted", nargs="+")
@@ -71,10 +72,12 @@ def main() -> None:
             run_restore_tests()
         elif given.verb == "prove-now":
             sys.exit(not restore_tests.run_now(UNIT, results))
-        elif given.verb in ("open", "give"):
+        elif given.verb in ("open", "give", "dump"):
             wanted = (*given.wanted, *(("--timeline", given.timeline) if given.timeline else ()))
             if given.verb == "open":
                 open_copy(given.database, wanted)
+            elif given.verb == "dump":
+                print_dump(given.database, wanted, given.part[0])
             else:
                 partial_restore(given.database, wanted, tuple(given.part))
         elif given.verb == "refill":

@@ -4,8 +4,9 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.host import records
-from holdfast.host.restored_copies import RestoredCopy, run
+from holdfast.host import commands, records
+from holdfast.host.restored_copies import RestoredCopy, begin_dump, run
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .engine import DATABASES, FOLDER, SPOOL, settings
 from .listing import list_repositories
@@ -68,3 +69,12 @@ def partial_restore(stanza: str, target: tuple[str, ...], part: tuple[str, ...])
         restore_into(folder, stanza, *target)
         print(run(databases()[stanza].program, "give", str(folder), *part))
     as_owner("touch", str(SPOOL / f"{stanza}.given"))
+
+
+def print_dump(stanza: str, target: tuple[str, ...], name: str) -> None:
+    """Print one database of a copy. Raises Failed."""
+    copy, size_bytes = copy_of(stanza, "dump"), backup_bytes(stanza)
+    begin_dump(copy.folder, size_bytes)
+    with copy.temporary(size_bytes) as folder:
+        restore_into(folder, stanza, *target)
+        commands.output((databases()[stanza].program, "dump", folder, name), DATA_TIMEOUT_S, stdout=None, cwd="/")

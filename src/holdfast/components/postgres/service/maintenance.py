@@ -5,6 +5,7 @@
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
 3. Has Patroni rebuild a replica that can no longer follow, because the WAL that it needs is gone or its own is
    damaged. Only while another member leads, and one member at a time, in the order of TURN (0, 1, …).
+4. Notes for `status` which extensions of the databases this host has no package for.
 """
 
 import json
@@ -19,6 +20,7 @@ from pathlib import Path
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
 
+from .extensions import unavailable
 from .facts import Facts, read_facts
 from .patroni_api import Api, Json, explained, leads
 from .sessions import member_sql, run
@@ -100,6 +102,8 @@ def main(path: str, turn: str, limit: str) -> None:
                     print("synchronous_mode_strict is as it was before the restore")
         if follows(own):
             reason_file(facts).unlink(missing_ok=True)
+            # Last: it opens every database, and must not hold up a rebuild.
+            files.replace(Path(facts.upkeep, "extensions"), json.dumps({"unavailable": unavailable(facts)}) + "\n")
         elif own and own.get("state") != "creating replica":
             rebuild(facts, api, own["patroni"]["name"], float(turn) * TURN_S)
 

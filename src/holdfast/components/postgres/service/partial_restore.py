@@ -57,11 +57,15 @@ FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND nspname <> 'information_schema' AND nspname !~ '^pg_'
 ORDER BY nspname <> 'public', nspname;
 """
+# The superuser's extensions after those that they require: the name, the schema, and whether that is its own.
 EXTENSIONS = """
-SELECT format('CREATE EXTENSION %I SCHEMA %I CASCADE', extname, nspname), extname FROM pg_extension
+WITH super AS (SELECT oid FROM pg_roles WHERE rolsuper)
+SELECT extname, nspname, nspname NOT IN ('public', 'pg_catalog') FROM pg_extension AS one
 JOIN pg_namespace ON pg_namespace.oid = extnamespace
-WHERE nspname IN ('public', 'pg_catalog') AND extname <> 'plpgsql'
-AND NOT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = extname AND trusted);
+WHERE extname <> 'plpgsql' AND (nspname IN ('public', 'pg_catalog') OR nspowner IN (SELECT oid FROM super))
+AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM super) AND (other.oid = one.oid
+    OR (other.oid, one.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = one.tableoid)))
+ORDER BY one.oid;
 """
 
 
@@ -81,15 +85,28 @@ def restore_database(copy: Path, production: Path, name: str) -> str:
     try:
         sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **names)
         # Only the superuser may create some extensions: now, before any code of the owner's is there.
-        extensions = rows(copy, name, EXTENSIONS)
-        sql(production, LOADING, "".join(f"{make};\n" for make, _ in extensions))
-        there_now = (f"--exclude-extension={extension}" for _, extension in extensions)
+        there_now = create_extensions(copy, production, name, owner)
         load(production, LOADING, owner, [dump(copy, name, *there_now)])
         sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **names)
     except Failed:
         sql(production, "postgres", 'DROP DATABASE :"loading"', **names)
         raise
     return f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
+
+
+def create_extensions(copy: Path, production: Path, database: str, owner: str) -> list[str]:
+    """Create the superuser's extensions in the database that is loaded; return the options that leave them out."""
+    options = []
+    for extension, schema, is_its_own in rows(copy, database, EXTENSIONS):
+        make = 'CREATE EXTENSION IF NOT EXISTS :"extension" SCHEMA :"schema" CASCADE;'
+        options.append(f"--exclude-extension={extension}")
+        if is_its_own == "t":
+            make = f'CREATE SCHEMA IF NOT EXISTS :"schema"; GRANT USAGE ON SCHEMA :"schema" TO :"owner"; {make}'
+            options.append(f"--exclude-schema={schema}")
+        # That one refuses every database but the one that a parameter names.
+        if extension != "pg_cron":
+            sql(production, LOADING, make, extension=extension, schema=schema, owner=owner)
+    return options
 
 
 def restore_table(copy: Path, production: Path, database: str, table: str) -> str:

@@ -3,6 +3,7 @@
 postgres-copy check FOLDER [DATABASE QUERY]...   the restore test: reads everything, and prints a summary as JSON
 postgres-copy start FOLDER                       starts it for people on this host, and prints its URL
 postgres-copy stop FOLDER
+postgres-copy dump FOLDER DATABASE               prints a database as SQL, for a staging copy
 postgres-copy give FOLDER DATABASE [TABLE]       a partial restore into production, which must be the leader
 postgres-copy give FOLDER "" TABLE               the same, from the only database that has the table
 """
@@ -19,11 +20,11 @@ from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
-from .partial_restore import only_one_with, restore_database, restore_table
+from .partial_restore import dump, only_one_with, restore_database, restore_table
 from .postmaster import remove_stale_pid_file
 from .recovery import UNREACHABLE
 from .replay import ENDED_TOO_EARLY, last_commit, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
-from .sessions import binaries, connection, owner_of, run, sql, tool
+from .sessions import SUPERUSER, binaries, connection, environment_of, owner_of, run, sql, tool
 
 RUNTIME = Path("/run/postgresql")
 # Whatever its own files say, the copy follows nobody, and none of its WAL reaches production's archive.
@@ -34,6 +35,8 @@ ISOLATED = {
     "archive_command": "/bin/false",
     "primary_conninfo": "",
     "ssl": "off",
+    # No jobs of extensions, and no subscriptions: production runs those.
+    "max_worker_processes": "0",
 }
 # A little of the memory, and no waiting for the disk: what is lost in a power cut is restored again.
 SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20", "fsync": "off", "jit": "off"}
@@ -45,6 +48,8 @@ STOP_TIMEOUT_S = 300
 FALSE = ("", "0", "f")
 # Runs the user's queries where the owner cannot.
 READER = "holdfast_reader"
+# On a staging copy jobs rest, and this extension could not be created there.
+NO_JOBS = "--exclude-extension=pg_cron"
 
 
 class Verified(NamedTuple):
@@ -66,6 +71,8 @@ def main(verb: str, folder: str, *rest: str) -> None:
             print(f"postgresql:///postgres?host={socket_folder(data)}")
         elif verb == "stop":
             stop(data)
+        elif verb == "dump":
+            print_dump(data, *rest)
         elif verb == "give":
             print(restore_into_production(data, *rest))
         else:
@@ -178,6 +185,13 @@ def read_tables(data: Path, database: str) -> int:
     """Read every row of a database, as a dump does; return how many tables it has."""
     tool(data, "pg_dump", *connection(data), "-d", database, "-f", "/dev/null")
     return int(sql(data, database, "SELECT count(*) FROM pg_stat_user_tables"))
+
+
+def print_dump(data: Path, database: str) -> None:
+    """Print a database, without what names production's other roles and servers. Raises Failed."""
+    with running(data):
+        argv = dump(data, database, "--no-privileges", "--no-subscriptions", "--no-publications", NO_JOBS)
+        commands.output(argv, FOREVER, stdout=None, env=os.environ | environment_of(SUPERUSER))
 
 
 # The partial restore

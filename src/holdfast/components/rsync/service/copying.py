@@ -30,7 +30,7 @@ class IncompleteError(Failed):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``owners``: application → number of its user. ``far``: other site's host → address. ``run``: for reports."""
+    """``owners``: shared folder → number of its user. ``far``: other site's host → address. ``run``: for reports."""
 
     site: str
     layer: str

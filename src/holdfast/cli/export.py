@@ -1,0 +1,83 @@
+"""The verb by which a site moves out: a dump and files that any hoster takes."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, open_cluster, without_standby
+from holdfast.cli.terminal import say
+from holdfast.host import files
+from holdfast.model.errors import UsageError
+from holdfast.model.spec import SiteOptions
+from holdfast.moving.database import Database, database_of, has_database
+from holdfast.moving.export import DUMP_FILE, FILES_FILE, compressed, pack_command
+from holdfast.moving.source import InputFile
+from holdfast.moving.uploads import size_of, upload_folders
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.views.text import counted, listed
+
+
+def export(
+    folder: Annotated[Path, typer.Argument(help="A new folder for the dump and the files.")],
+    app: AppOption = "",
+    file: FileOption = CLUSTER_FILE,
+) -> None:
+    """Download an application's database as plain SQL and its files as a tar archive, while it runs.
+
+    Any hoster takes them, and so does `holdfast import`. The folder appears only when both are complete.
+    """
+    cluster = open_cluster(file)
+    design = cluster.design
+    layer = application(file, design.spec, app)
+    database = database_of(design, layer) if has_database(design, layer) else None
+    folders = SiteOptions.of(design.spec.layers[layer]).files
+    if not database and not folders:
+        raise UsageError(f"layer {layer} has neither a database nor files: there is nothing to export")
+    if folder.exists() and any(folder.iterdir()):
+        raise UsageError(f"{folder} is not empty: name a new folder")
+    cluster = without_standby(cluster)
+    with files.scratch(folder.resolve().parent) as fresh:
+        if database:
+            _dump(cluster, database, fresh / DUMP_FILE)
+        if folders:
+            _pack(cluster, layer, folders, fresh / FILES_FILE)
+        files.move(fresh, folder.resolve())
+    say(f"done: {folder}/ has the data of {layer}. Its code is not in there: take that from your source")
+
+
+def _dump(cluster: Cluster, database: Database, target: Path) -> None:
+    component = cluster.design.serving(database.layer)
+    roles = cluster.design.components[component].leading.roles
+    readings = asyncio.run(cluster.status()).members
+    # A replica may be behind, and may cancel a long query.
+    leaders = [member.host for member, each in readings if member.component == component and each.role in roles]
+    say(f"dumping database {database.name}")
+    asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
+    rows = database.dumps.read(InputFile(target).pieces()).rows
+    say(f"{target.name}: {counted(len(rows), 'table')}, {counted(sum(rows.values()), 'row')}")
+
+
+def _pack(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
+    say(f"packing {listed(folders)}")
+    places = upload_folders(cluster.design, layer, folders[0])
+    host = asyncio.run(_download(cluster, {each.member.host: pack_command(each, folders) for each in places}, target))
+    say(f"{target.name}: {counted(size_of(target).files, 'file')}")
+    own = [each for each in folders if not upload_folders(cluster.design, layer, each)[0].is_shared]
+    if own and places[1:]:
+        say(f"each host has its own {listed(own)}: these are the files of {host}")
+
+
+async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], target: Path) -> str:
+    """Save what a command prints on the first host that answers; return that host. Raises RunError, WireError."""
+    async with cluster.reachable() as fleet:
+        host = next((each for each in commands if each in fleet.wires), "")
+        if not host:
+            raise RunError(f"no host can provide {target.name} now: holdfast status says why")
+        with target.open("wb") as file:
+            async for piece in compressed(fleet.wires[host], commands[host]):
+                file.write(piece)
+    return host

@@ -1,0 +1,155 @@
+"""Verbs about the mail of applications: whether it gets out, and what has not left."""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Container, Sequence
+from pathlib import Path
+from typing import Annotated, TypeVar
+
+import typer
+
+from holdfast.cli.common import CLUSTER_FILE, FileOption, WithoutOption, application, open_cluster
+from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, say
+from holdfast.components.staging.names import Names
+from holdfast.host import records
+from holdfast.model.errors import UsageError
+from holdfast.model.mail import ADDRESS
+from holdfast.model.mail_queue import MailState
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.errors import RunError
+from holdfast.runner.mail import Placed, Relays, relay_hosts
+from holdfast.views.mail import mail_lines, readable_mail
+from holdfast.views.text import counted, joined
+
+T = TypeVar("T")
+IdsArgument = Annotated[list[str] | None, typer.Argument(help="Only these mails, as `mail list` names them.")]
+OnlyOption = Annotated[str, typer.Option("--app", help="Only the mail of this application.", show_default=False)]
+HeldOption = Annotated[bool, typer.Option("--held", help="Only mail that is held because it exceeded the limit.")]
+
+
+def mail_test(
+    address: Annotated[str, typer.Argument(help="Who gets it.")],
+    file: FileOption = CLUSTER_FILE,
+    without: WithoutOption = None,
+) -> None:
+    """Send a test mail from each host of an application, and show what the mail service answers."""
+    cluster = open_cluster(file, without=without)
+    if not re.fullmatch(ADDRESS, address):
+        raise UsageError(f"{address!r} is not a mail address such as me@example.org")
+    if not cluster.design.spec.mail:
+        raise UsageError(f"{file} names no mail service: add mail with server and sender at its top, and apply")
+    results = _ask(cluster, lambda relays: relays.test(address))
+    if taken := [host for host, why in results.items() if not why]:
+        say(
+            f"the mail service accepted a mail from {joined(taken)}; look for it at {address}, in the spam folder too"
+        )
+    if failed := [f"{host}: the mail did not get out: {why}" for host, why in results.items() if why]:
+        raise RunError("\n".join(failed))
+
+
+def mail_list(
+    app: OnlyOption = "",
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+    without: WithoutOption = None,
+) -> None:
+    """List the mail that has not left its host, the oldest first.
+
+    It is waiting for the mail service, was refused by it, is held because its application exceeded the limit, or was
+    caught.
+    """
+    found = _find(open_cluster(file, without=without), file, (), app)
+    data = {"schema_version": 1, "mails": [{"host": host, **records.dump(mail)} for host, mail in found]}
+    emit(output, data, mail_lines(found))
+
+
+def mail_show(
+    name: Annotated[str, typer.Argument(metavar="ID", help="The mail, as `mail list` names it.")],
+    file: FileOption = CLUSTER_FILE,
+    output: OutputOption = Format.TEXT,
+    without: WithoutOption = None,
+) -> None:
+    """Print the text of a mail that has not left its host. JSON has its whole source."""
+    cluster = open_cluster(file, without=without)
+    found = _find(cluster, file, (name,), "")
+    source = _act(cluster, "show", found)
+    emit(output, {"schema_version": 1, "id": name, "source": source}, readable_mail(source))
+
+
+def mail_retry(
+    ids: IdsArgument = None,
+    app: OnlyOption = "",
+    held: HeldOption = False,
+    file: FileOption = CLUSTER_FILE,
+    without: WithoutOption = None,
+) -> None:
+    """Send mail again that is waiting or was refused.
+
+    Held mail may be spam, so it is sent only with --held or by its ID. Caught mail is never sent.
+    """
+    cluster = open_cluster(file, without=without)
+    found = retried(_find(cluster, file, ids or (), app, held), named=bool(ids) or held)
+    _act(cluster, "retry", found)
+    say(f"{counted(len(found), 'mail')} will be tried within a minute" if found else "there is no such mail to send")
+
+
+def mail_drop(
+    ids: IdsArgument = None,
+    app: OnlyOption = "",
+    held: HeldOption = False,
+    yes: YesOption = False,
+    file: FileOption = CLUSTER_FILE,
+    without: WithoutOption = None,
+) -> None:
+    """Delete mail that has not left its host; by default all of it."""
+    cluster = open_cluster(file, without=without)
+    if found := _find(cluster, file, ids or (), app, held):
+        states = [mail.state for _, mail in found]
+        kinds = joined([f"{states.count(each)} {each}" for each in MailState if each in states])
+        confirm(f"Delete {counted(len(found), 'mail')} for good ({kinds})?", yes)
+        _act(cluster, "drop", found)
+    say(f"deleted {counted(len(found), 'mail')}")
+
+
+def retried(found: Sequence[Placed], named: bool) -> list[Placed]:
+    """Return those mails that may be sent; ``named``: the operator has asked for held ones."""
+    kept = (MailState.CAUGHT,) if named else (MailState.CAUGHT, MailState.HELD)
+    return [(host, mail) for host, mail in found if mail.state not in kept]
+
+
+def _find(cluster: Cluster, file: Path, ids: Sequence[str], app: str, held: bool = False) -> list[Placed]:
+    """Return the mails that meet every condition. Raises UsageError for an unknown ID or application."""
+    every, spec = _ask(cluster, Relays.queued), cluster.design.spec
+    copies = (Names(spec.layers[name]).layer for name in spec.stagings)
+    # An application that has left the file may still have mail.
+    if app and app not in {*copies, *(mail.application for _, mail in every)}:
+        application(file, spec, app)
+    if unknown := set(ids) - {mail.id for _, mail in every}:
+        raise UsageError(f"no host has the mail {min(unknown)}: it may have left; see holdfast mail list")
+    return [
+        (host, mail)
+        for host, mail in every
+        if (not ids or mail.id in ids)
+        and app in ("", mail.application)
+        and (not held or mail.state is MailState.HELD)
+    ]
+
+
+def _act(cluster: Cluster, verb: str, mails: Sequence[Placed]) -> str:
+    return _ask(cluster, lambda relays: relays.act(verb, mails), {host for host, _ in mails}) if mails else ""
+
+
+def _ask(cluster: Cluster, question: Callable[[Relays], Awaitable[T]], only: Container[str] = ()) -> T:
+    """Ask the relays of all hosts, or of some. Raises RunError when none answers."""
+    known = tuple(host for host in relay_hosts(cluster.design) if not only or host in only)
+
+    async def ask() -> T:
+        async with cluster.reachable() as fleet:
+            relays = Relays(known, fleet)
+            if relays.unasked == list(known):
+                raise RunError(f"no host with a mail relay answers: {joined(relays.unasked)}")
+            if relays.unasked:
+                say(f"skipped {joined(relays.unasked)}: no answer, or left out")
+            return await question(relays)
+
+    return asyncio.run(ask())

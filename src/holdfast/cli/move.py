@@ -1,0 +1,220 @@
+"""The verb that moves a WordPress site in. Each step sees whether it is done, so the same command continues."""
+
+import asyncio
+import re
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from getpass import getpass
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from holdfast.cli.changes import apply_plan
+from holdfast.cli.check import check
+from holdfast.cli.common import CLUSTER_FILE, FileOption, open_cluster, open_design
+from holdfast.cli.import_ import Data, bring, files_for, is_closed, read_dump
+from holdfast.cli.init import cluster_name, named_servers
+from holdfast.cli.terminal import YesOption, say
+from holdfast.design.design import Design, make_design
+from holdfast.design.errors import SpecError
+from holdfast.design.planning.first_file import FEWEST, LAB_VIP, Servers, lab_servers, spec_of, stamped, untouched
+from holdfast.host import files
+from holdfast.model.errors import KnownError, UsageError
+from holdfast.moving import wordpress
+from holdfast.moving.database import database_of
+from holdfast.moving.source import InputFile
+from holdfast.moving.uploads import examine
+from holdfast.moving.wordpress import LAYER, SOURCE, OldSite, Origin, Rewriting, Wishes
+from holdfast.runner.transition import read_layout
+from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
+from holdfast.views.text import counted, listed
+
+PASSWORD_FILE = "mail.password"  # noqa: S105 (its name)
+AGAIN = "holdfast move again"
+_STAMP = "\n# `holdfast move` may rewrite this file until you edit it: "
+_URL = re.compile(r"(?:https://)?([a-z0-9][a-z0-9.-]*)/?")
+
+
+def move(
+    folder: Annotated[Path, typer.Argument(help="The old site's folder, with wp-config.php and the uploads.")],
+    dump: Annotated[Path, typer.Argument(help="A dump of its database, plain or compressed.")],
+    servers: Annotated[
+        list[str] | None,
+        typer.Argument(help="Your servers, as NAME=ADDRESS or ADDRESS; machines of a lab when left out."),
+    ] = None,
+    vip: Annotated[str, typer.Option("--vip", help="The floating address: a free one in the servers' network.")] = "",
+    url: Annotated[str, typer.Option("--url", help="The site's new address, if it changes.")] = "",
+    acme: Annotated[str, typer.Option("--acme", help="Your mail address for Let's Encrypt; accepts its terms.")] = "",
+    mail: Annotated[str, typer.Option("--mail", help="The SMTP server of your mail service: NAME[:PORT].")] = "",
+    mail_user: Annotated[str, typer.Option("--mail-user", help="The login there; it asks for the password.")] = "",
+    mail_sender: Annotated[str, typer.Option("--mail-sender", help="The sender, if that is not the login.")] = "",
+    mail_ca: Annotated[str, typer.Option("--mail-ca", help="The CA certificate of a mail server of your own.")] = "",
+    rehearse: Annotated[
+        bool, typer.Option("--rehearse", help="The old site still runs: cron rests until a --replace without this.")
+    ] = False,
+    again: Annotated[bool, typer.Option("--replace", help="Import again; the cluster's data is lost.")] = False,
+    file: FileOption = CLUSTER_FILE,
+    yes: YesOption = False,
+) -> None:
+    """Move a WordPress site in: write the cluster file and a copy of the code, check, apply, and import.
+
+    The old address is replaced in the database. Visitors get in only when all has arrived. The old folder is not
+    changed. It asks before it changes a server, and the same command continues where it stopped. Servers and
+    options that you leave out stay as they were.
+    """
+    login = {"user": mail_user, "password": mail_user and PASSWORD_FILE, "ca": mail_ca}
+    service = _mail_service(mail, mail_sender or mail_user, login)
+    wishes = Wishes(named_servers(servers or (), vip, ()), url and _host(url), acme, service, rehearse)
+    site = _old_site(folder, file)
+    # A first design, for reading the dump: nothing is written before that is known to be good.
+    draft = make_design(spec_of(wordpress.cluster_file(cluster_name(file), site, Wishes())))
+    data = read_dump(dump, database_of(draft, LAYER))
+    origin = wordpress.origin_of(site, InputFile(dump), data.database.dumps)
+    _copy(site, origin, file.parent / SOURCE)
+    _write(file, site, origin, wishes, again)
+    design = open_design(file)
+    host = _site_host(design)
+    _name_old_address(site, origin, host, file.parent / SOURCE)
+    check(file)
+    if _waits_for_lab(file, design):
+        say(f"Next: sudo holdfast lab up, and {AGAIN}. Or name your servers: holdfast move FOLDER DUMP ADDRESS...")
+        return
+    cluster = open_cluster(file)
+    apply_plan(cluster, asyncio.run(cluster.plan()), yes, diffs=False, command="move")
+    if is_closed(design, LAYER) or again:
+        _import(file, site, data, Rewriting(site, origin, host), yes)
+        say(f"the site is open at https://{host}/")
+    else:
+        say("the site is open already, so its data stays as it is; --replace imports the dump and the uploads")
+    if wordpress.REHEARSAL in file.read_text():
+        say(f"this is a rehearsal, so WordPress's cron rests: see schedule in {file}")
+
+
+def _mail_service(server: str, sender: str, login: Mapping[str, str]) -> dict[str, str]:
+    """Return the options of `mail`; none without a server. Raises UsageError."""
+    if not server:
+        if sender or any(login.values()):
+            raise UsageError("name the mail service, too: --mail smtp.example.org")
+        return {}
+    if "@" not in sender:
+        raise UsageError("from which address does the site's mail come? Add --mail-sender web@example.org")
+    return {"server": server, "sender": sender, **login}
+
+
+def _host(url: str) -> str:
+    if found := _URL.fullmatch(url.lower()):
+        return found[1]
+    raise UsageError(f"the site's address must be like https://www.example.org, without port and path, not {url!r}")
+
+
+def _site_host(design: Design) -> str:
+    return _host(_options(design).get("environment", {}).get("SITE_URL", ""))
+
+
+def _options(design: Design) -> dict[str, Any]:
+    if LAYER not in design.spec.layers:
+        raise KnownError(f"the cluster file has no layer {LAYER} any more: {wordpress.BY_HAND}")
+    return design.spec.layers[LAYER].options.model_dump()
+
+
+def _old_site(folder: Path, file: Path) -> OldSite:
+    """Read the old folder. Raises KnownError if a move would write into it, or over what is somebody else's."""
+    source = file.parent / SOURCE
+    if file.resolve().is_relative_to(folder.resolve()) or folder.resolve().is_relative_to(source.resolve()):
+        raise UsageError(f"{folder} must stay as it is, and the move writes {file} and {source}/: run it elsewhere")
+    if file.exists() and not file.read_text().startswith(wordpress.HEADING):
+        raise KnownError(f"{file} is there already: move in an empty folder, or see docs/how-to/move-in.md")
+    if source.exists() and not wordpress.is_copy(source):
+        raise KnownError(f"{source}/ is there already, and is no copy of an earlier move: move in an empty folder")
+    return wordpress.old_site(folder)
+
+
+def _write(file: Path, site: OldSite, origin: Origin, wishes: Wishes, again: bool) -> None:
+    """Write the cluster file, unless somebody has edited it. Raises UsageError if it runs on other servers."""
+    before = file.read_text() if file.exists() else ""
+    if before and not untouched(before, _STAMP):
+        if wishes != Wishes():
+            say(f"{file} was edited, so it stays as it is: the servers and options of this command do not count")
+        return
+    former = _former(file) if before else Wishes()
+    wishes = wishes.over(replace(former, rehearsal=False) if again else former)
+    if before and wishes.servers != former.servers and read_layout(file.resolve().parent / FOLDER):
+        raise UsageError(f"{file} runs on other servers. Leave yours out, or after a lab: sudo holdfast lab down")
+    if wishes.servers and not wishes.host:
+        wishes = replace(wishes, host=origin.hosts[0].partition(":")[0])
+    if wishes.mail.get("password") and not (file.parent / PASSWORD_FILE).exists():
+        _ask_password(file.resolve().parent / PASSWORD_FILE, wishes.mail["user"])
+    if former.rehearsal and not wishes.rehearsal:
+        # The site closes again, or its cron would begin on the rehearsal's old data.
+        vault = Vault.beside(file)
+        vault.forget_imports()
+        vault.save()
+    if (text := stamped(wordpress.cluster_file(cluster_name(file), site, wishes), _STAMP)) != before:
+        files.replace(file.resolve(), text)
+        say(f"{file} is written")
+
+
+def _former(file: Path) -> Wishes:
+    """Return what an earlier move was told; nothing if that made a faulty file."""
+    try:
+        design = open_design(file)
+    except SpecError:
+        return Wishes()
+    spec, host = design.spec, _site_host(design)
+    servers = Servers({each.name: each.address for each in spec.hosts}, spec.entry.vip or "")
+    mail = spec.mail.model_dump(exclude_defaults=True) if spec.mail else {}
+    real = None if servers.in_lab else servers
+    rehearsal = real is not None and wordpress.REHEARSAL in file.read_text()
+    return Wishes(real, "" if host == LAB_VIP else host, spec.entry.acme, mail, rehearsal)
+
+
+def _ask_password(path: Path, user: str) -> None:
+    password = getpass(f"Password of {user}: ") if sys.stdin.isatty() else sys.stdin.readline()
+    if not password.strip():
+        raise UsageError(f"no password was given for {user}: type it, or put it into {path}")
+    files.replace(path, password.rstrip("\r\n") + "\n", 0o600)
+
+
+def _copy(site: OldSite, origin: Origin, source: Path) -> None:
+    if source.exists():
+        say(f"{source}/ is there already. If the old site's code has changed, delete it and run {AGAIN}")
+        return
+    changed = wordpress.copy_code(site, origin, source)
+    say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
+    if site.links:
+        say(f"left out, as links or special files: {listed(site.links)}")
+    if wordpress.OBJECT_CACHE in site.names:
+        say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
+    if wordpress.PATIENT_DATABASE in site.names:
+        say(f"the site has its own {wordpress.PATIENT_DATABASE}, so pages fail instead of waiting during a failover")
+
+
+def _name_old_address(site: OldSite, origin: Origin, host: str, source: Path) -> None:
+    """Code is not rewritten: a rule that sends visitors to the right name could send them in a circle."""
+    old = origin.hosts[0]
+    if old != host and (places := tuple(wordpress.mentions(source, site.code, old))):
+        say(f"these files in {source}/ still name {old}: {listed(places)}")
+
+
+def _waits_for_lab(file: Path, design: Design) -> bool:
+    hosts = {each.name: each.address for each in design.spec.hosts}
+    return hosts == lab_servers(FEWEST).hosts and not (file.parent / FOLDER / LAB_KEY_FILE).exists()
+
+
+def _import(file: Path, site: OldSite, data: Data, rewriting: Rewriting, yes: bool) -> None:
+    cluster = open_cluster(file)
+    design = cluster.design
+    database = database_of(design, LAYER)
+    if not database.dumps.editing:
+        raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
+    database = replace(database, dumps=replace(database.dumps, load=database.dumps.editing(rewriting)))
+    folders = filter(site.brings, _options(design)["files"])
+    found = [files_for(design, LAYER, each, examine(site.folder / each, each)) for each in folders]
+    # What a closed site has is from an attempt that stopped.
+    bring(cluster, LAYER, replace(data, database=database), found, replace=True, yes=yes)
+    say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
+    if rewriting.left:
+        values = counted(rewriting.left.total(), "serialized value")
+        say(f"it stays in {values} that this would damage, in {listed(tuple(rewriting.left))}")

@@ -1,0 +1,167 @@
+"""What the files of a PHP site show will go wrong, before it runs: each with its place and its cure."""
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping
+
+from holdfast.components.app.php_syntax import calls, code_of, line_at, refused
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, home
+from holdfast.components.app.written import PAGE_CACHE, written_folders
+from holdfast.model import htaccess
+from holdfast.model.fields import shown
+from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.tree import Tree
+
+# At the top of a site, or with a name that says what they are. Those further down are downloads, or a plugin's.
+_COPY = r"(?i)([^/]*|(?!wp-content/plugins/|(.*/)?vendor/).*(backup|dump|export).*)\."
+_ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
+_DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
+# Code that no visitor's request runs.
+_NOT_RUN = re.compile(r"(?i)(^|/)(docs?|examples?|samples?|stubs|tests?)/")
+# Where hosters keep sites.
+_OLD_PATH = re.compile(
+    r"/(?:home\d?/[\w.-]+/(?:[\w.-]+/)*?(?:public_html|htdocs|httpdocs|www|web|logs|tmp|domains)\b"
+    r"|(?:var/www|srv/www|srv/htdocs|usr/www|www/htdocs|homepages|customers/\w/\w|mnt/web\d+)/\w)[\w./-]*"
+)
+_UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
+# File, line, what is wrong, and its cure.
+Fault = tuple[str, int, str, str]
+
+
+def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
+    """Yield what the source of a PHP site shows; nothing for other applications."""
+    options = AppOptions.of(layer)
+    if not options.php:
+        return
+    scripts = {name: tree.read(name) for name in tree.names if name.endswith(".php") and not _NOT_RUN.search(name)}
+    rules = {name: tree.read(name) for name in tree.names if posixpath.basename(name) in (".htaccess", ".user.ini")}
+    faults = (
+        *refused(scripts),
+        *_old_paths(layer, scripts, rules),
+        *(each for name, text in rules.items() for each in _disobeyed(spec, layer, name, text)),
+        *_sessions(spec, layer, scripts),
+        *_mail(spec, layer, scripts),
+    )
+    yield from _grouped(options.source, faults)
+    yield from _copies(layer, tree.names)
+    yield from _folders(spec, layer, tree.names)
+    yield from _sqlite(spec, layer, tree)
+    if options.database != NO_DATABASE and spec.of_kind("database") and not (options.files or spec.of_kind("backup")):
+        yield Finding("nobody saves the data of this site", f"layers.{layer.name}", "add backup: {} under layers")
+
+
+def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
+    """Yield one finding for the same fault in one plugin or library: an old one has dozens."""
+    groups: dict[tuple[str, ...], list[Fault]] = {}
+    for fault in faults:
+        groups.setdefault((*fault[0].split("/")[:-1][:3], fault[2]), []).append(fault)
+    for (name, line, what, cure), *more in groups.values():
+        plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
+        remedy = f"update {plugin[1]}, or {cure}" if plugin and what.startswith("PHP") else cure
+        where = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
+        yield Finding(what + (f" (and in {len(more)} more)" if more else ""), where, remedy)
+
+
+def _old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str]) -> Iterator[Fault]:
+    what = "{} is a path of the old server"
+    for name, text in scripts.items():
+        for found in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
+            at = found.start()
+            if text[at - 1] in "'\"" and code_of(text, True)[at] != " " and not _is_only_named(text, at):
+                yield name, line_at(text, at), what.format(shown(found[0])), "build it from __DIR__"
+    for name, text in rules.items():
+        for line in htaccess.lines(text):
+            found_there = _OLD_PATH.search(line.text)
+            if found_there and line.text[0] != ";" and line.text[found_there.start() - 1] in " \t'\"=:":
+                cure = f"the site is in {home(layer)}/current now; or remove the line"
+                yield name, line.number, what.format(shown(found_there[0])), cure
+
+
+def _is_only_named(text: str, at: int) -> bool:
+    """Not opened as it stands: the end of a longer path, one that is compared, or one of several guesses."""
+    return bool(re.search(r"(\.|==|!=|/.,|strpos\([^()]*,)\s*.\Z", text[max(at - 60, 0) : at]))
+
+
+def _disobeyed(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
+    """Yield what a file tells PHP or Apache in vain."""
+    limit = spec.entry.max_body_size
+    is_written = any(name.startswith(f"{each}/") for each in AppOptions.of(layer).files)
+    for line in htaccess.lines(text) if is_written else ():
+        if htaccess.HTTPS.search(line.text):
+            cure = "remove the rule: the edge sends everybody to HTTPS"
+            yield name, line.number, "%{HTTPS} is always off in a folder under files", cure
+    for each in () if is_written else htaccess.settings(text):
+        if each.name in htaccess.OURS:
+            yield name, each.number, f"{each.name} is ignored: the cluster takes care of that", "remove the line"
+        elif each.partial:
+            yield name, each.number, f"{each.name} is ignored inside a section", "move the line out of it"
+        elif each.name == "upload_max_filesize" and 0 < _bytes(limit) < _bytes(each.value):
+            what = f"the site allows uploads of {each.value}, but the edge only {limit}"
+            yield name, each.number, what, f"give the edge max_body_size: {each.value.lower()}"
+
+
+def _bytes(size: str) -> int:
+    found = re.fullmatch(r"(\d{1,18})([kmg]?)", size.lower())
+    return int(found[1]) * _UNITS[found[2]] if found else 0
+
+
+def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str, int]]:
+    """Yield the first place that calls a function, if there is one."""
+    for name, text in scripts.items():
+        if found := next(calls(text, function), None):
+            yield name, line_at(text, found.start())
+            return
+
+
+def _sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+    if len(layer.hosts) > 1 and not caches(spec, layer):
+        what = "sessions stay on one server, so visitors lose their login or cart"
+        cure = "remove cache: none" if spec.of_kind("cache") else "add cache: {} under layers"
+        yield from ((*place, what, cure) for place in _first_call(scripts, "session_start"))
+
+
+def _mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
+    if not spec.mail and AppOptions.of(layer).mail == "send":
+        cure = "name your mail service in the cluster file: mail: {server, user, password, sender}"
+        wordpress = ((name, 1) for name in scripts if posixpath.basename(name) == "wp-config.php")
+        if place := next(_first_call(scripts, "mail"), None) or next(wordpress, None):
+            yield (*place, "the site sends mail, such as password resets, and none gets out", cure)
+
+
+def _copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
+    """Yield archives and dumps in the document root that look like copies of the site."""
+    options = AppOptions.of(layer)
+    top = "" if options.php == "." else f"{options.php}/"
+    below = [name.removeprefix(top) for name in names if name.startswith(top) and not name.startswith(f"{top}.")]
+    dangers = {_ARCHIVE: "anybody can download {}", _DUMP: "every release takes {} to the servers (Apache hides it)"}
+    for kind, danger in dangers.items():
+        if found := [each for each in below if kind.fullmatch(each)]:
+            what = danger.format(shown(found[0]) + (f" and {len(found) - 1} more" if found[1:] else ""))
+            where = posixpath.normpath(f"{options.source}/{top}{found[0]}")
+            yield Finding(what, where, "move copies of the site out of its folder")
+
+
+def _folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
+    """Yield folders that the site cannot write to, and page caches that each server has for itself."""
+    options = AppOptions.of(layer)
+    for folder in written_folders(names, options.php):
+        if not any(f"{folder}/".startswith(f"{each}/") or each.startswith(f"{folder}/") for each in options.files):
+            where = posixpath.normpath(f"{options.source}/{folder}")
+            yield Finding("the site writes here, but this is read-only", where, f"add {folder} to files")
+    for folder in options.local if len(layer.hosts) > 1 else ():
+        if folder.endswith(PAGE_CACHE):
+            what = f"an edit clears the page cache {folder} on one server only: the others show the old page"
+            yield Finding(what, f"layers.{layer.name}.local", "take it out of local")
+
+
+def _sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
+    """Yield databases that a shared folder would begin with."""
+    options = AppOptions.of(layer)
+    for folder in options.shared_files(spec):
+        named = (
+            name for name in tree.names if name.startswith(f"{folder}/") and re.search(r"\.(db|sqlite)\d?$", name)
+        )
+        for name in named:
+            if tree.read(name).startswith("SQLite format 3"):
+                cure = f"move the data into the cluster's database; on one host, local: [{folder}] is enough"
+                yield Finding("a shared folder would damage this SQLite database", f"{options.source}/{name}", cure)

@@ -1,0 +1,16 @@
+"""Exim: takes the mail of applications on their own host, and hands it to the user's mail service."""
+
+from holdfast.components.exim.build import SPOOL, build, declare, place
+from holdfast.components.exim.probes import probes
+from holdfast.model.contract import Component, Membership
+
+component = Component(
+    name="exim",
+    purpose="queues the mail of applications until your mail service has taken it",
+    vital=False,
+    place=place,
+    declare=declare,
+    build=build,
+    probes=probes,
+    membership=Membership(data=lambda _context: (SPOOL,)),
+)

@@ -1,0 +1,119 @@
+"""The relay of one host: its port, its queue runner, and a sendmail that needs no privileges."""
+
+from collections.abc import Iterator
+
+from holdfast.model.component import Context, Declaration, Offer
+from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailService, MailTerms
+from holdfast.model.mail_queue import HOST_ITSELF, MAX_MAILS, MAX_MIB
+from holdfast.model.mailing import PROGRAM, mail_of
+from holdfast.model.parts import (
+    Effect,
+    File,
+    Link,
+    Package,
+    Part,
+    Step,
+    Unit,
+    literal,
+    running_unit,
+    systemd_unit,
+    value,
+)
+from holdfast.model.programs import LIBRARY, launcher, package, shared
+from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.templates import render
+
+USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
+RELAY, RUNNER = "holdfast-mail", "holdfast-mail-queue"
+ADMIT, SENDMAIL = f"{LIBRARY}/mail-admit", f"{LIBRARY}/sendmail"
+# Where programs look for it.
+USUAL_PATHS = ("/usr/sbin/sendmail", "/usr/lib/sendmail")
+
+
+def place(spec: Spec, _layer: Layer) -> tuple[str, ...]:
+    """Return the hosts of applications whose mail is sent or caught, and those of staging copies."""
+    copies = {each.host for name, each in spec.stagings.items() if each.host in spec.layers[name].hosts}
+    return tuple(copies | {host for layer in spec.layers.values() if mail_of(spec, layer) for host in layer.hosts})
+
+
+def declare(_spec: Spec, _layer: Layer, _host: Host) -> Declaration:
+    """Offer SMTP to the applications of its host."""
+    return Declaration(offers=(Offer(MailTerms(), SMTP_PORT),))
+
+
+def build(context: Context) -> tuple[Part, ...]:
+    """Return the parts of one host."""
+    service, relay = context.spec.mail, f"{RELAY}.service"
+    words = {"user": USER, "binary": BINARY, "spool": SPOOL, "relay": RELAY, "program": PROGRAM, "port": SMTP_PORT}
+    return (
+        Package("exim4-daemon-light", relay),
+        *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
+        *_unprivileged(),
+        *(_account(service) if service else ()),
+        File(f"{FOLDER}/exim4.conf", _configuration(context), unit=relay, effect=Effect.RESTART),
+        # Read for each mail: an application that comes or goes restarts nothing.
+        File(ADMIT, _admission(context), mode=0o755),
+        File(SENDMAIL, render(__package__, "sendmail.sh.j2", port=SMTP_PORT), mode=0o755),
+        *(Link(path, SENDMAIL) for path in USUAL_PATHS),
+        *shared("holdfast.model.mail_queue"),
+        *package(__package__, "mail_relay"),
+        launcher("mail", "mail_relay.queues "),
+        Unit("exim4.service", running=False),
+        Unit("exim4-base.timer", running=False),
+        *running_unit(f"{RELAY}.socket", render(__package__, "relay.socket.j2", **words)),
+        systemd_unit(relay, render(__package__, "relay.service.j2", **words)),
+        Unit(relay, verify=(BINARY, "-bV")),
+        File(f"/etc/systemd/system/{RUNNER}.service", render(__package__, "runner.service.j2", **words)),
+        *running_unit(f"{RUNNER}.timer", render(__package__, "runner.timer.j2")),
+    )
+
+
+def _unprivileged() -> Iterator[Step]:
+    """Yield what makes Exim an ordinary program, in ways that outlast updates of its package."""
+    override = ("dpkg-statoverride", "--force-statoverride-add", "--update", "--add", "root", "root", "0755", BINARY)
+    yield Step("take the setuid bit from Exim", override, ("test", "!", "-u", BINARY), ahead=True)
+    for path in USUAL_PATHS:
+        divert = ("dpkg-divert", "--quiet", "--local", "--rename", "--add", path)
+        yield Step(f"make room at {path}", divert, ("test", "-L", f"{path}.distrib"), ahead=True)
+
+
+def _account(service: MailService) -> Iterator[Part]:
+    """Yield the login and the CA. They are read for each delivery."""
+    if service.user:
+        yield File.private(f"{FOLDER}/service.user", literal(service.user), USER)
+    for option, secret in service.secrets.items():
+        yield secret
+        yield File.private(f"{FOLDER}/service.{option}", value(secret.name), USER)
+
+
+def _configuration(context: Context) -> str:
+    service = context.spec.mail
+    text = render(
+        __package__,
+        "exim4.conf.j2",
+        host=context.host,
+        service=service,
+        implicit_tls=service and service.endpoint[1] == IMPLICIT_TLS_PORT,
+        admit=ADMIT,
+        folder=FOLDER,
+        host_itself=HOST_ITSELF,
+    )
+    return literal(text)
+
+
+def _admission(context: Context) -> str:
+    """Return the program that tells whose a connection is."""
+    users = (each.untrusted for each in context.outgoing.reaches if MailTerms.kind in each.untrusted.uses)
+    modes = {name: mail_of(context.spec, layer) for name, layer in context.spec.layers.items()}
+    # A staging copy is no layer of the file.
+    senders = [(each, modes.get(each.layer, "catch")) for each in users]
+    return render(
+        __package__,
+        "admit.sh.j2",
+        senders=senders,
+        host_itself=HOST_ITSELF if context.spec.mail else "",
+        port=SMTP_PORT,
+        spool=SPOOL,
+        max_mails=MAX_MAILS,
+        max_mib=MAX_MIB,
+    )

@@ -1,0 +1,34 @@
+"""What the answer of its probe means."""
+
+import json
+from typing import Any
+
+from holdfast.model.probes import Output, Reading, State
+from holdfast.model.warnings import Code, Warned, by_code
+
+# Mail that has waited so long has failed several times.
+STUCK_AFTER_S = 300
+
+
+def read_relay(output: Output) -> Reading:
+    """Read why the relay is ``silent``, whether its queue ``runner`` is on, and the ``queued`` mail by its state."""
+    if output.exit_code:
+        return Reading(State.UNKNOWN, reason=output.stderr.strip()[-200:] or "no answer")
+    found = json.loads(output.stdout)
+    if found["silent"]:
+        return Reading(State.DOWN, reason=f"applications cannot send mail: {found['silent']}")
+    if not found["runner"]:
+        return Reading(State.DEGRADED, reason="the queue runner's timer is stopped: no mail is tried again")
+    warnings = by_code(map(_warning, found["queued"]))
+    return Reading(State.OK, warnings=warnings, remedy="holdfast mail list shows them" if warnings else "")
+
+
+def _warning(group: dict[str, Any]) -> Warned:
+    """Return the warning about one application's mail in one state; age and reason are those of the oldest."""
+    mails = f"{group['count']} mail{'s' * (group['count'] != 1)} of {group['application']}"
+    if group["state"] == "held":
+        return Code.MAIL_HELD, f"{mails} held, because it exceeded mail.per_hour: is it sending spam?"
+    if group["state"] == "refused":
+        return Code.MAIL_REFUSED, f"{mails} refused by the mail service: {group['reason']}"
+    text = f"{mails} stuck for up to {group['age_s'] // 60} min: {group['reason'] or 'not tried yet'}"
+    return Code.MAIL_STUCK, text if group["age_s"] >= STUCK_AFTER_S else ""

@@ -1,0 +1,34 @@
+"""Print one database as the backups have it: galera-tool dump FACTS TARGET DATABASE
+
+TARGET is a `state.RecoveryTarget` as JSON. The running server is not asked.
+"""
+
+import sys
+from contextlib import redirect_stdout
+
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed
+from holdfast.host.restored_copies import begin_dump
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+
+from .catalog import base_of
+from .facts import COPIES, LARGE_PACKETS, Facts, facts_for_root
+from .restored_copy import temporary_copy
+from .state import RecoveryTarget
+from .store import AS_SERVER, read_catalog
+
+
+def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
+    """Recover a copy, and print a database of it, without its events. Raises Failed."""
+    catalog, output = read_catalog(facts)[0], sys.stdout
+    begin_dump(COPIES, base_of(catalog, target).data_bytes)
+    with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
+        how = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS, "--routines", "--skip-lock-tables", "--hex-blob")
+        commands.output((*AS_SERVER, "mariadb-dump", *how, "--", database), DATA_TIMEOUT_S, stdout=output, cwd="/")
+
+
+if __name__ == "__main__":
+    try:
+        dump(facts_for_root(sys.argv[1]), records.parse(RecoveryTarget, sys.argv[2]), sys.argv[3])
+    except Failed as error:
+        sys.exit(str(error))

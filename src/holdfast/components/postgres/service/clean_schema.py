@@ -1,0 +1,76 @@
+"""How the superuser runs the script of an extension, out of the application's reach.
+
+A script calls whatever fits best in its schema, and the owner of a database may put anything into public. So for one
+transaction an empty schema takes that name. Then the extension moves into the real one. No other session sees this.
+"""
+
+from .roles import literal
+
+_BEFORE = """
+BEGIN;
+SET LOCAL jit = off;
+SET LOCAL search_path = pg_catalog, pg_temp;
+ALTER SCHEMA public RENAME TO holdfast_aside;
+CREATE SCHEMA public;
+CREATE TEMP TABLE offered AS SELECT DISTINCT name, schema, requires FROM pg_available_extension_versions;
+-- ALTER EXTENSION refuses to move many of them, but here the schema's name is the same in the end.
+CREATE PROCEDURE pg_temp.move(extension oid, source regnamespace, target regnamespace) LANGUAGE plpgsql AS $$
+DECLARE member record;
+BEGIN
+    FOR member IN SELECT classid, objid FROM pg_depend WHERE refclassid = 'pg_extension'::regclass
+        AND refobjid = extension AND deptype = 'e'
+        -- These move with their type or table.
+        EXCEPT SELECT tableoid, typarray FROM pg_type
+        EXCEPT SELECT 'pg_type'::regclass, reltype FROM pg_class WHERE relkind <> 'c'
+        EXCEPT SELECT tableoid, oid FROM pg_class WHERE relkind = 'c'
+        EXCEPT SELECT classid, objid FROM pg_depend WHERE deptype IN ('a', 'i') AND refobjsubid > 0
+    LOOP
+        EXECUTE coalesce((SELECT format('ALTER %s %s SET SCHEMA %s', CASE member.classid
+            WHEN 'pg_proc'::regclass THEN 'routine' WHEN 'pg_type'::regclass THEN 'type' ELSE type END,
+            identity, target) FROM pg_identify_object(member.classid, member.objid, 0)
+            WHERE schema = source::text), '');
+    END LOOP;
+    UPDATE pg_extension SET extnamespace = target WHERE oid = extension AND extnamespace = source;
+    UPDATE pg_depend SET refobjid = target WHERE classid = 'pg_extension'::regclass AND objid = extension
+        AND refclassid = 'pg_namespace'::regclass AND refobjid = source;
+END $$;
+CREATE PROCEDURE pg_temp.prepare(wanted name) LANGUAGE plpgsql AS $$
+DECLARE one record; places oid[] := ARRAY['public'::regnamespace]; planted text;
+BEGIN
+    FOR one IN SELECT schema FROM offered WHERE name = wanted AND schema !~ '^pg_' LOOP
+        EXECUTE format('CREATE SCHEMA IF NOT EXISTS %I', one.schema);
+        places := places || quote_ident(one.schema)::regnamespace::oid;
+    END LOOP;
+    FOR one IN WITH RECURSIVE needed (name) AS (SELECT wanted UNION
+        SELECT unnest(requires) FROM needed JOIN offered USING (name))
+        SELECT oid FROM pg_extension JOIN needed ON name = extname
+    LOOP
+        CALL pg_temp.move(one.oid, 'holdfast_aside', 'public');
+        places := places || (SELECT extnamespace FROM pg_extension WHERE oid = one.oid);
+    END LOOP;
+    SELECT pg_describe_object(classid, objid, 0) INTO planted FROM pg_shdepend JOIN pg_roles ON oid = refobjid
+    WHERE deptype = 'o' AND NOT rolsuper AND classid <> 'pg_extension'::regclass
+        AND dbid = (SELECT oid FROM pg_database WHERE datname = current_database())
+        AND (classid, objid) IN (SELECT 'pg_namespace'::regclass::oid, unnest(places) UNION SELECT classid, objid
+            FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY (places));
+    IF FOUND THEN
+        RAISE '% is the application''s, which could take over the script: drop it, or do this by hand', planted;
+    END IF;
+END $$;
+"""
+_AFTER = """
+SET LOCAL search_path = pg_catalog, pg_temp;
+DO $$ DECLARE one oid; BEGIN
+    FOR one IN SELECT oid FROM pg_extension LOOP
+        CALL pg_temp.move(one, 'public', 'holdfast_aside');
+    END LOOP;
+END $$;
+DROP SCHEMA public;
+ALTER SCHEMA holdfast_aside RENAME TO public;
+COMMIT;
+"""
+
+
+def in_clean_schema(extension: str, statement: str) -> str:
+    """Return the transaction around a statement that creates or updates an extension."""
+    return f"{_BEFORE}CALL pg_temp.prepare({literal(extension)}); SET LOCAL search_path = public; {statement}{_AFTER}"

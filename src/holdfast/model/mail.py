@@ -1,0 +1,66 @@
+"""Outgoing mail: the user's mail service, and the relay that each host of an application has."""
+
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Literal
+
+from pydantic import Field
+
+from holdfast.model.fields import Domain, Section, matching
+from holdfast.model.parts import Secret
+from holdfast.model.terms import Terms
+
+SMTP_PORT, SUBMISSION_PORT, IMPLICIT_TLS_PORT = 25, 587, 465
+ADDRESS = "[A-Za-z0-9][A-Za-z0-9._+=-]*@[A-Za-z0-9][A-Za-z0-9.-]*"
+
+MailAddress = Annotated[str, matching(ADDRESS, "a mail address such as web@example.org")]
+MailServer = Annotated[str, matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT")]
+MailMode = Annotated[
+    Literal["send", "catch"],
+    Field(description="What becomes of its mail. catch: it never leaves the host; `holdfast mail list` shows it."),
+]
+
+
+class MailService(Section):
+    """The mail service that delivers for all applications, and for alerts."""
+
+    server: MailServer = Field(
+        examples=["smtp.example.org"], description="Its SMTP server: NAME for port 587, or NAME:PORT."
+    )
+    sender: MailAddress = Field(
+        examples=["web@example.org"], description="The address that mail comes from, and that bounces go to."
+    )
+    user: Annotated[str, matching("[!-~]*", "one word")] = Field(
+        default="", description="The login. With one, TLS and a valid certificate are required."
+    )
+    password: str = Field(default="", description="File beside this one with the password.")
+    ca: str = Field(default="", description="File with the certificate (PEM) of the CA of a server of your own.")
+    domains: tuple[Domain, ...] = Field(
+        default=(),
+        description="Domains that the service lets you send from. Any other From address is replaced by `sender`.",
+    )
+    per_hour: int = Field(
+        default=200, ge=1, description="Recipients per hour, for each application on each host. More mail is held."
+    )
+
+    @property
+    def endpoint(self) -> tuple[str, int]:
+        """Name and port of the server."""
+        name, _, port = self.server.partition(":")
+        return name, int(port or SUBMISSION_PORT)
+
+    @property
+    def secrets(self) -> dict[str, Secret]:
+        """The user's files, by their options."""
+        named = {"password": self.password, "ca": self.ca}
+        return {option: Secret(f"mail-service/{option}", file=path) for option, path in named.items() if path}
+
+
+@dataclass(frozen=True, slots=True)
+class MailTerms(Terms):
+    """SMTP without a login, and ``sendmail``, for applications on the same host. Root runs `mailing.PROGRAM` there:
+
+    ``PROGRAM list`` prints a `QueuedMail` as JSON on each line; ``PROGRAM show|retry|drop`` read IDs from standard
+    input; ``PROGRAM test ADDRESS`` fails unless the service takes a mail.
+    """
+
+    kind: ClassVar[str] = "mail"

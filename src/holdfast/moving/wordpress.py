@@ -1,0 +1,252 @@
+"""An old WordPress site: what its folder and dump say, and its copy for a cluster. The old folder is only read."""
+
+import json
+import os
+import re
+import shutil
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path, PurePosixPath
+
+from holdfast.components.app.written import written_folders
+from holdfast.design.planning.first_file import FEWEST, LAB_VIP, Servers, lab_servers
+from holdfast.design.planning.software import MYSQL
+from holdfast.host import files
+from holdfast.model.dump import Dumps
+from holdfast.model.errors import KnownError
+from holdfast.model.fields import shown
+from holdfast.model.templates import render
+from holdfast.moving import wp_config
+from holdfast.moving.addresses import Relocation
+from holdfast.moving.source import InputFile
+
+HEADING = "# Written by `holdfast move`."
+REHEARSAL = "# A rehearsal: WordPress's cron rests."
+# The layer, its folder beside the cluster file, and where servers have its live release.
+LAYER, SOURCE, LIVE = "app", "site", "/opt/holdfast/app/current"
+CONFIG, PATIENT_DATABASE, OBJECT_CACHE = "wp-config.php", "wp-content/db.php", "wp-content/object-cache.php"
+BY_HAND = "docs/how-to/move-in.md shows how to move it step by step"
+_EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
+# Where WordPress and its plugins write the path of the site.
+_SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
+_THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
+# The site's folder on the old server. Its first word tells it from the path of a URL.
+_FOLDER = re.compile(
+    rb"(?<![\w/.-])(/(?:bitnami|customers|data|home\w*|hosting|kunden|mnt|nas|opt|srv|usr|var|web\w*|www)"
+    rb"(?:/[\w.@-]+)+?)/(?:wp-content\b|wp-load\.php|wordfence-waf\.php)"
+)
+_TOP = re.compile(r"https?://([a-z0-9][a-z0-9.-]*(?::[0-9]+)?)/?")
+# The GUID of a post is no link. If it changed, feed readers and newsletters would bring all old posts again.
+_GUID = re.compile(rb"https?://[^/\s]+/\?(?:p|page_id|post_type)=\S+")
+
+
+@dataclass(frozen=True, slots=True)
+class OldSite:
+    """A site's folder. ``names``: of its files. ``links``: of what is left out. ``prefix``: of its tables."""
+
+    folder: Path
+    names: tuple[str, ...]
+    links: tuple[str, ...]
+    prefix: str
+    constants: Mapping[str, str]
+
+    @property
+    def written(self) -> tuple[str, ...]:
+        """The folders that it writes to. One whose name the cluster file would refuse stays with the code."""
+        return tuple(each for each in written_folders(self.names) if re.fullmatch("[A-Za-z0-9._/-]+", each))
+
+    @property
+    def code(self) -> tuple[str, ...]:
+        """The files that belong into a release. The object cache would look for a server of the old hoster's."""
+        data = tuple(f"{each}/" for each in self.written)
+        return tuple(name for name in self.names if not name.startswith(data) and name != OBJECT_CACHE)
+
+    def brings(self, folder: str) -> bool:
+        """Tell whether a folder has files to import. Those of a cache have the old address, and are made again."""
+        return not folder.endswith("cache") and any(name.startswith(f"{folder}/") for name in self.names)
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """Where a site was: its addresses (``host[:port]``, the one in use first), and its folders on old servers."""
+
+    hosts: tuple[str, ...]
+    folders: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    """Where a site is to go; without ``servers``, into a lab. ``host``: its address. ``mail``: its mail service.
+
+    ``rehearsal``: the old site still runs, so this one's cron must not. In a lab it never does.
+    """
+
+    servers: Servers | None = None
+    host: str = ""
+    acme: str = ""
+    mail: Mapping[str, str] = field(default_factory=dict)
+    rehearsal: bool = False
+
+    def over(self, former: "Wishes") -> "Wishes":
+        """Return these, and the former ones where these say nothing."""
+        return Wishes(
+            self.servers or former.servers,
+            self.host or former.host,
+            self.acme or former.acme,
+            self.mail or former.mail,
+            self.rehearsal or former.rehearsal,
+        )
+
+
+def old_site(folder: Path) -> OldSite:
+    """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
+    names, links = list[str](), list[str]()
+    for place, below, own in os.walk(folder, onerror=_raise):
+        for path in (Path(place, each) for each in (*own, *below)):
+            # A link could lead to any file of this computer, which the site would then serve.
+            if path.is_symlink() or not (path.is_file() or path.is_dir()):
+                links.append(path.relative_to(folder).as_posix())
+            elif path.is_file():
+                names.append(path.relative_to(folder).as_posix())
+    if "wp-settings.php" not in names or not any(name.startswith("wp-content/") for name in names):
+        raise KnownError(f"{folder} is no WordPress folder, with wp-settings.php and wp-content/: {BY_HAND}")
+    if CONFIG not in names:
+        raise KnownError(f"{folder} has no {CONFIG}: copy it there. The old server may keep it one folder up")
+    text = _text(folder / CONFIG)
+    constants, prefix = wp_config.constants(text), wp_config.table_prefix(text)
+    if constants.get("MULTISITE", "false").lower() not in ("false", "0"):
+        raise KnownError(f"{folder} is a multisite network: {BY_HAND}")
+    if prefix is None or "DB_NAME" not in constants:
+        raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {BY_HAND}")
+    return OldSite(folder, tuple(sorted(names)), tuple(sorted(links)), prefix, constants)
+
+
+def _raise(error: OSError) -> None:
+    raise error
+
+
+def _text(path: Path) -> str:
+    """Return a file so that every byte of it can be written back."""
+    return path.read_bytes().decode("latin-1")
+
+
+def origin_of(site: OldSite, dump: InputFile, dumps: Dumps) -> Origin:
+    """Find out where a site was. Raises KnownError for the dump of another site, and a site below a path."""
+    assert dumps.texts
+    table, urls, folders = f"{site.prefix}options", dict[bytes, str](), set[bytes]()
+    for name, text in pairwise(dumps.texts(dump.pieces(), table)):
+        folders.update(_FOLDER.findall(text))
+        if name in (b"home", b"siteurl") and text.startswith(b"http"):
+            urls.setdefault(name, text.decode(errors="replace"))
+    if b"home" not in urls:
+        raise KnownError(f"{dump.path} has no table {table} with the site's address: is it the dump of this site?")
+    fixed = (site.constants.get(name, "") for name in ("WP_HOME", "WP_SITEURL"))
+    hosts = dict[str, None]()
+    for url in (
+        *(each for each in fixed if re.fullmatch(r"https?://[\w.:/-]+", each)),
+        *(urls[name] for name in sorted(urls)),
+    ):
+        if not (found := _TOP.fullmatch(url.lower())):
+            raise KnownError(f"WordPress is at {shown(url)}, not at the top of a domain: {BY_HAND}")
+        hosts[found[1]] = None
+    for each in filter(_SETTINGS.fullmatch, site.code):
+        folders.update(_FOLDER.findall((site.folder / each).read_bytes()))
+    return Origin(tuple(hosts), tuple(sorted(each.decode() for each in folders - {LIVE.encode()})))
+
+
+def copy_code(site: OldSite, origin: Origin, target: Path) -> tuple[str, ...]:
+    """Make the source of a release, whole or not at all; return the files that differ from the old ones."""
+    changed = {name: text for name in filter(_SETTINGS.fullmatch, site.code) if (text := _moved(site, origin, name))}
+    if PATIENT_DATABASE not in site.names:
+        changed[PATIENT_DATABASE] = _text(_EXAMPLE / PATIENT_DATABASE)
+    with files.scratch(target.resolve().parent) as fresh:
+        for name in {*site.code, *changed}:
+            (fresh / name).parent.mkdir(parents=True, exist_ok=True)
+            if name in changed:
+                (fresh / name).write_bytes(changed[name].encode("latin-1"))
+            else:
+                shutil.copyfile(site.folder / name, fresh / name)
+        files.move(fresh, target.resolve())
+    return tuple(sorted(changed))
+
+
+def _moved(site: OldSite, origin: Origin, name: str) -> str:
+    """Return a file of settings for the cluster; "" if it stays as it is."""
+    old = _text(site.folder / name)
+    if name.endswith(".php"):
+        new = wp_config.with_own_folder(old, origin.folders, len(PurePosixPath(name).parts) - 1)
+    else:
+        longest_first = sorted(origin.folders, key=len, reverse=True)
+        new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
+    new = wp_config.rewritten(new) if name == CONFIG else new
+    return new if new != old else ""
+
+
+def is_copy(folder: Path) -> bool:
+    """Tell whether `copy_code` has made a folder."""
+    return (folder / CONFIG).is_file() and wp_config.MARK in _text(folder / CONFIG)
+
+
+def mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
+    """Yield the settings and files of themes that name an address, as FILE:LINE."""
+    sought = re.compile(re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."), re.IGNORECASE)
+    for name in names:
+        if (_SETTINGS.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
+            text = _text(folder / name)
+            if found := sought.search(text):
+                line = text.count("\n", 0, found.start()) + 1
+                yield f"{name}:{line}"
+
+
+class Rewriting:
+    """Gives the texts of a dump the new address and folder, and counts by table what it ``changed`` and ``left``."""
+
+    def __init__(self, site: OldSite, origin: Origin, host: str) -> None:
+        self._relocated, self._posts = Relocation(origin.hosts, host, origin.folders, LIVE), f"{site.prefix}posts"
+        self.changed, self.left = Counter[str](), Counter[str]()
+
+    def __call__(self, table: str, text: bytes) -> bytes:
+        """Return a text as it is loaded."""
+        new = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
+        if new != text:
+            (self.changed if new else self.left)[table] += 1
+        return new or text
+
+
+def cluster_file(name: str, site: OldSite, wishes: Wishes) -> str:
+    """Return the text of the cluster file for a site."""
+    servers, host = wishes.servers or lab_servers(FEWEST), wishes.host or LAB_VIP
+    edge = (f"{key}: {_quoted(text)}" for key, text in (("vip", servers.vip), ("acme", wishes.acme)) if text)
+    names = sorted(servers.hosts)
+    return render(
+        __package__,
+        "cluster.yaml.j2",
+        heading=HEADING,
+        name=name,
+        servers=servers,
+        mail={key: _quoted(text) for key, text in wishes.mail.items() if text},
+        edge=f"{{{', '.join(edge)}}}",
+        source=SOURCE,
+        rehearsal=REHEARSAL if wishes.rehearsal or not wishes.servers else "",
+        address=host,
+        domains=_domains(host),
+        folders=map(_quoted, site.written),
+        engine=MYSQL.engine,
+        # A fourth copy would let no more servers die than three do.
+        on_three=f", hosts: [{', '.join(names[:FEWEST])}]" if len(names) > FEWEST else "",
+    )
+
+
+def _domains(host: str) -> tuple[str, ...]:
+    """Return the names of a site: with and without www, of which WordPress redirects one. None for an IP address."""
+    if re.fullmatch(r"[\d.]+", host):
+        return ()
+    if host.startswith("www."):
+        return host, host.removeprefix("www.")
+    return (host, f"www.{host}") if host.count(".") == 1 else (host,)
+
+
+def _quoted(text: str) -> str:
+    return text if re.fullmatch(r"\w[\w.@-]*[./@][\w./@-]*\w", text) else json.dumps(text)

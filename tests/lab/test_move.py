@@ -1,0 +1,64 @@
+"""The agency's old site after `holdfast move`, and its way out and in again."""
+
+import gzip
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from holdfast.runner.vault import Vault
+from lab.agency import OLD_URL, PASSWORD, URL, Agency, move_in
+from lab.edges import seconds_until
+from lab.test_wordpress import Editor
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+OPTION = """require 'wp-load.php'; $found = get_option('bakery');
+echo json_encode([$found['logo'], unserialize($found['inner']), json_decode($found['json']), $found['other']]);"""
+
+
+def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
+    page = agency.ask("/bread/")
+    assert (page.status, f"{URL}/wp-content/uploads/logo.txt" in page.text) == (200, True)
+    assert agency.ask("/wp-content/uploads/logo.txt").text == "logo\n"
+    assert agency.ask("/wp-content/gallery/cake.txt").text == "cake\n"
+    assert agency.ask("/wp-content/uploads/woocommerce_uploads/recipe.txt").status == 403
+    assert json.loads(agency.holdfast("run", "--app", "app", "--", "php", "-r", OPTION).stdout.splitlines()[-1]) == [
+        f"{URL}/wp-content/uploads/logo.txt",
+        {"größe": f"{URL}/größe"},
+        {"link": f"{URL}/bread/"},
+        f"{OLD_URL}.org/",
+    ]
+    assert agency.sql("SELECT count(*) FROM bk7_tickets") == "3"
+    assert Editor(URL, agency.authority, PASSWORD).is_logged_in()
+    assert "its data stays as it is" in move_in(agency)
+
+
+def test_a_plan_finds_what_only_the_database_refuses(agency: Agency, tmp_path: Path) -> None:
+    text = gzip.decompress((agency.folder / "old.sql.gz").read_bytes())
+    (tmp_path / "bad.sql").write_bytes(text.replace(b"`grp` int", b"`grp` nonsense"))
+    said = agency.holdfast("import", "--app", "app", "--plan", str(tmp_path / "bad.sql"), expect=1).stderr
+    assert "table bk7_tickets: the database refuses it" in said
+    assert agency.sql("SHOW DATABASES LIKE 'app-%'") == ""
+    assert agency.ask("/bread/").status == 200
+
+
+def test_a_closed_site_opens_when_its_export_is_imported(agency: Agency, tmp_path: Path) -> None:
+    dump, files = tmp_path / "out/database.sql.gz", tmp_path / "out/files.tar.gz"
+    agency.holdfast("export", str(dump.parent), "--app", "app")
+    with tarfile.open(files) as archive:
+        assert "wp-content/gallery/cake.txt" in {str(Path(name)) for name in archive.getnames()}
+    vault = Vault.beside(agency.file)
+    vault.forget_imports()
+    vault.save()
+    try:
+        agency.holdfast("apply", "-y", timeout_s=600)
+        seconds_until(lambda: agency.ask("/wp-admin/install.php").status == 503)
+        agency.sql("DELETE FROM bk7_tickets")
+    finally:
+        agency.holdfast("import", str(dump), "--files", str(files), "--app", "app", "--replace", "-y", timeout_s=600)
+    seconds_until(lambda: agency.ask("/bread/").status == 200)
+    assert agency.sql("SELECT count(*) FROM bk7_tickets") == "3"
+    assert agency.ask("/wp-content/gallery/cake.txt").text == "cake\n"
+    agency.ready()

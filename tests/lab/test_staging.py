@@ -1,0 +1,154 @@
+"""A plugin is updated on a staging copy, in a browser, and is then live on all servers."""
+
+import shutil
+import socket
+import ssl
+import zipfile
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPSConnection
+from pathlib import Path
+
+import pytest
+from selenium import webdriver
+from selenium.webdriver.common.by import By
+from selenium.webdriver.support.expected_conditions import presence_of_element_located, text_to_be_present_in_element
+from selenium.webdriver.support.ui import WebDriverWait
+
+from holdfast.runner.vault import Vault
+from lab.agency import PASSWORD, VIP, Agency
+from lab.cluster import LabCluster
+from lab.measurements import Measured
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+NAME, GREETER = "staging.bakery.example", "wp-content/plugins/greeter/greeter.php"
+LIVE = "/opt/holdfast/app/current"
+# Arguments: ports. Prints those of this host that let the caller in, and files of production that it can read.
+TRY = """
+for port; do timeout 3 bash -c ": < /dev/tcp/127.0.0.1/$port" 2> /dev/null && echo "$port"; done
+find /srv/files/*/* /etc/holdfast/app.env /opt/holdfast/app/releases -type f -readable 2> /dev/null
+exit 0
+"""
+LEFT = """
+find /etc /opt /usr/local /var/lib -xdev \\( -name '*staging_*' -o -name '*-staging' \\) 2> /dev/null
+grep -l staging_ /etc/passwd /etc/group; grep -l staging /etc/nginx/nginx.conf
+ls -A /var/lib/mysql/.copies 2> /dev/null | grep dump; ls -d /var/lib/postgresql/*/*-dump 2> /dev/null
+nft list ruleset | grep staging; ps -eo args | grep '[s]taging_'
+"""
+
+
+def password(cluster: LabCluster, application: str = "app") -> str:
+    """Return what `staging login` prints; the cluster of a test would take that for a leak."""
+    hidden = Vault.beside(cluster.file).hidden()
+    return next(text for text, name in hidden.items() if name == f"app-staging_{application}/visitor-password")
+
+
+def visit(cluster: LabCluster, name: str, path: str, secret: str, form: str = "") -> tuple[int, str]:
+    """Ask for a name that no DNS knows, and check its certificate."""
+    headers = {"Authorization": f"Basic {b64encode(f'staging:{secret}'.encode()).decode()}"}
+    headers |= {"Content-Type": "application/x-www-form-urlencoded"} if form else {}
+    context = ssl.create_default_context(cafile=cluster.authority)
+    with closing(HTTPSConnection(name)) as link:
+        link.sock = context.wrap_socket(socket.create_connection((cluster.vip, 443), 60), server_hostname=name)
+        link.request("POST" if form else "GET", path, form or None, headers)
+        answer = link.getresponse()
+        return answer.status, answer.read().decode(errors="replace")
+
+
+def remove(cluster: LabCluster, *app: str) -> None:
+    """Remove a copy, and look for what is left of it."""
+    cluster.holdfast("staging", "remove", *app, "-y", timeout_s=600)
+    assert {
+        host: cluster.inside(host, "sh", "-s", stdin=LEFT, check=False) for host in cluster.hosts
+    } == dict.fromkeys(cluster.hosts, "")
+    assert not [name for name in Vault.beside(cluster.file).hidden().values() if "staging" in name]
+    cluster.holdfast("plan", "--exit-code")
+
+
+@pytest.fixture
+def browser() -> Iterator[webdriver.Chrome]:
+    options = webdriver.ChromeOptions()
+    options.binary_location = shutil.which("chromium") or ""
+    options.accept_insecure_certs = True
+    for each in ("headless=new", "no-sandbox", "disable-gpu", "disable-background-networking", "no-proxy-server"):
+        options.add_argument(f"--{each}")
+    options.add_argument(f"--host-resolver-rules=MAP {NAME} {VIP}, MAP * ~NOTFOUND")
+    options.add_argument("--window-size=1400,1200")
+    with webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver"))) as driver:
+        yield driver
+
+
+def update_in_browser(browser: webdriver.Chrome, secret: str, plugin: Path) -> None:
+    """Log in, upload a plugin, and let it replace the one that is there."""
+    wait = WebDriverWait(browser, 120)
+    # It keeps this password for the whole site.
+    browser.get(f"https://staging:{secret}@{NAME}/wp-content/uploads/logo.txt")
+    browser.get(f"https://{NAME}/wp-admin/plugin-install.php?tab=upload")
+    # The page moves the cursor after a moment, so keys could land in the other field.
+    for field, text in (("user_login", "admin"), ("user_pass", PASSWORD)):
+        browser.execute_script("arguments[0].value = arguments[1]", browser.find_element(By.ID, field), text)
+    browser.find_element(By.ID, "wp-submit").click()
+    wait.until(presence_of_element_located((By.ID, "pluginzip"))).send_keys(str(plugin))
+    browser.find_element(By.ID, "pluginzip").submit()
+    wait.until(presence_of_element_located((By.CLASS_NAME, "update-from-upload-overwrite"))).click()
+    wait.until(text_to_be_present_in_element((By.TAG_NAME, "body"), "Plugin updated successfully"))
+    assert browser.current_url.startswith(f"https://{NAME}/")
+
+
+def live(agency: Agency) -> set[bool]:
+    """Tell for visitors, and for every server, whether they have the new plugin."""
+    files = (agency.inside(host, "cat", f"{LIVE}/{GREETER}") for host in agency.hosts)
+    return {"version 2" in text for text in (agency.ask("/").text, *files)}
+
+
+def try_the_copy(agency: Agency, secret: str) -> None:
+    """It has the real data under its own name, and nothing that is done there reaches production."""
+    assert visit(agency, NAME, "/", "wrong")[0] == 401
+    status, page = visit(agency, NAME, "/bread/", secret)
+    assert (status, f"//{NAME}/wp-content/uploads/logo.txt" in page, VIP in page) == (200, True, False)
+    assert visit(agency, NAME, "/wp-content/uploads/logo.txt", secret)[0] == 200
+    assert visit(agency, NAME, "/wp-content/uploads/woocommerce_uploads/recipe.txt", secret)[0] == 403
+    assert visit(agency, NAME, "/", secret, "contact=from+the+copy") == (200, "sent")
+    assert "caught" in agency.holdfast("mail", "list", "--app", "staging_app").stdout
+    write = "require 'wp-load.php'; update_option('blogname', 'A copy'); unlink('wp-content/uploads/logo.txt');"
+    agency.holdfast("staging", "run", "--", "php", "-r", write)
+    assert "A copy" in visit(agency, NAME, "/", secret)[1]
+    assert agency.holdfast("staging", "run", "--", "bash", "-c", TRY, "try", "5000", "5001", "5002").stdout == ""
+
+
+def test_a_plugin_is_updated_on_staging_and_goes_live_with_one_command(
+    agency: Agency, browser: webdriver.Chrome, measured: Measured, tmp_path: Path
+) -> None:
+    source = agency.folder / "site" / GREETER
+    first = source.read_text().replace("ersion 2", "ersion 1").replace("Version: 2", "Version: 1")
+    second = first.replace("ersion 1", "ersion 2").replace("Version: 1", "Version: 2")
+    with zipfile.ZipFile(tmp_path / "greeter.zip", "w") as packed:
+        packed.writestr("greeter/greeter.php", second)
+    source.write_text(first)
+    agency.holdfast("release", "-y", timeout_s=600)
+    agency.holdfast("backup", "run", "-y", timeout_s=600)
+    agency.holdfast("staging", "create", "--name", NAME, "-y", timeout_s=900)
+    try:
+        try_the_copy(agency, password(agency))
+        update_in_browser(browser, password(agency), tmp_path / "greeter.zip")
+        assert "version 2" in visit(agency, NAME, "/", password(agency))[1]
+        assert live(agency) == {False}
+        agency.holdfast("staging", "run", "--", "sh", "-c", "ln -s /etc/passwd link; mkfifo pipe; echo >.envrc")
+        changes = {each["name"]: bool(each["left_out"]) for each in agency.data("staging", "status")["changes"]}
+        measured("changes on the copy", changes)
+        assert changes.items() >= {GREETER: False, "link": True, "pipe": True, ".envrc": True}.items()
+
+        agency.holdfast("staging", "promote", "-y", timeout_s=600)
+        assert (live(agency), source.read_text()) == ({True}, second)
+        assert {each.name for each in (agency.folder / "site").iterdir()}.isdisjoint(("link", "pipe", ".envrc"))
+        agency.holdfast("release", "rollback", "-y", timeout_s=600)
+        assert live(agency) == {False}
+        assert agency.sql("SELECT option_value = 'A copy' FROM bk7_options WHERE option_name = 'blogname'") == "0"
+        assert agency.ask("/wp-content/uploads/logo.txt").status == 200
+        agency.healthy()
+    finally:
+        source.write_text(first)
+    remove(agency)
+    assert "staging" not in agency.holdfast("mail", "list").stdout

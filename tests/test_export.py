@@ -1,0 +1,37 @@
+"""An export is whole or not there, and `import` knows where its files belong."""
+
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from clikit import Desk, a_shop
+from holdfast.model.errors import Exit
+from holdfast.moving.uploads import Size, spread, uploads
+
+
+def test_an_export_that_fails_leaves_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    a_shop(tmp_path)
+    desk = Desk(tmp_path, monkeypatch, capsys)
+    before = desk.files()
+    code, _, said = desk.holdfast("export", "out")
+    assert (code, "no host can provide database.sql.gz" in said) == (Exit.ERROR, True), said
+    assert (desk.files() == before, (desk.folder / "out").exists()) == (True, False)
+    assert desk.holdfast("export", "examples")[0] == Exit.USAGE
+
+
+def test_an_export_goes_back_into_each_of_its_folders(tmp_path: Path) -> None:
+    def archive(*names: str) -> Path:
+        with tarfile.open(tmp_path / "files.tar", "w") as made:
+            for name in names:
+                made.addfile(tarfile.TarInfo(name))
+        return tmp_path / "files.tar"
+
+    folders = ("web/uploads", "web/gallery")
+    found = spread(archive("web/uploads/./a", "web/gallery/./b/c"), folders)
+    with uploads(found["web/gallery"]) as every:
+        assert ([each.name for each in every], found["web/uploads"].size) == (["b/c"], Size(1, 0))
+    assert list(spread(archive("uploads/a", "uploads/gallery/b"), folders)) == ["web/uploads"]
+    assert spread(archive("web/uploads/a", "elsewhere/b"), folders) == {}

@@ -1,0 +1,139 @@
+"""PostgreSQL's extensions: what a name in the file becomes. Their SQL runs in the lab tests."""
+
+import json
+from typing import Any
+
+import pytest
+
+from holdfast.components import postgres
+from holdfast.components.postgres import dump_loading
+from holdfast.components.postgres.dump_extensions import PLACES, SETTINGS, advice
+from holdfast.components.postgres.extensions import _PRELOADED, PRELOAD, catalogue, parameters_for, with_required
+from holdfast.components.postgres.readings import read_postgres
+from holdfast.components.postgres.service.extensions import Found, Server, Wanted, change_of, changes
+from holdfast.design.design import make_design
+from holdfast.model.parts import File, Package, Part, Step
+from holdfast.model.probes import Output
+from holdfast.model.warnings import Code
+from sqlkit import apart, facts, parsed, refused, spec
+
+DONE = b"-- PostgreSQL database dump complete\n"
+
+
+def members(options: str) -> list[tuple[Part, ...]]:
+    design = make_design(parsed(f"postgres, {options}"))
+    return [design.parts[each] for each in design.of("postgres")]
+
+
+def content(parts: tuple[Part, ...], name: str) -> Any:
+    return next(json.loads(each.content) for each in parts if isinstance(each, File) and each.path.endswith(name))
+
+
+def test_the_catalogue_has_all_that_is_required_or_preloaded() -> None:
+    assert {name for each in catalogue().values() for name in each.requires} | _PRELOADED <= catalogue().keys()
+
+
+def test_what_is_required_comes_first_and_once() -> None:
+    found = with_required(["pgrouting", "earthdistance", "postgis", "postgis_tiger_geocoder"])
+    assert [each.name for each in found][:4] == ["postgis", "pgrouting", "cube", "earthdistance"]
+    assert [each.name for each in found if each.by_owner] == ["cube", "fuzzystrmatch"]
+
+
+def test_every_member_has_the_packages_and_creates_extensions_after_its_databases() -> None:
+    for parts in members("extensions: [vector, pg_trgm, pg_cron], parameters: {cron.database_name: jobs}"):
+        packages = [each.name for each in parts if isinstance(each, Package)]
+        assert {"postgresql-17-pgvector", "postgresql-17-cron"} < set(packages)
+        assert packages.count("postgresql-17") == 1
+        assert [each.name for each in parts if isinstance(each, Step)][-2:] == ["roles and database", "extensions"]
+        places = {each["name"]: each["databases"] for each in content(parts, "/extensions.json")}
+        assert places == {"vector": ["app"], "pg_trgm": ["app"], "pg_cron": ["jobs"]}
+        assert content(parts, "/restart.json")["postgresql"]["parameters"][PRELOAD] == "pg_cron"
+
+
+@pytest.mark.parametrize(
+    ("names", "given", "libraries"),
+    [
+        (["vector"], "", None),
+        (["pg_stat_kcache"], "auto_explain", "auto_explain,pg_stat_statements,pg_stat_kcache"),
+        # Written otherwise, the same libraries would cost a restart.
+        (["pg_stat_statements"], "pg_stat_statements, auto_explain", None),
+    ],
+)
+def test_libraries_are_added_to_those_of_the_user(names: list[str], given: str, libraries: str | None) -> None:
+    assert parameters_for(names, {PRELOAD: given}).get(PRELOAD) == libraries
+
+
+@pytest.mark.parametrize(
+    ("name", "hint"), [("pgvector", "'vector'"), ("x; --", "docs/"), ("pg_cron", "database_name")]
+)
+def test_what_cannot_be_created_is_refused_with_a_hint(name: str, hint: str) -> None:
+    (problem,) = refused(postgres.component, spec(apart("abc"), "abc", extensions=("citext", name)))
+    assert problem.path[-2:] == ("extensions", 1)
+    assert hint in problem.hint
+
+
+@pytest.mark.parametrize(
+    ("found", "begins", "role"),
+    [
+        (Found("0.8.0"), "CREATE EXTENSION", "postgres"),
+        (Found("0.10.0", "0.8.0", "app"), "ALTER EXTENSION", "app"),
+        (Found("0.8.0", "0.8.0", "postgres", ("USAGE ON SCHEMA x",)), 'GRANT USAGE ON SCHEMA x TO "app"', "postgres"),
+    ],
+)
+def test_an_extension_is_created_updated_and_granted(found: Found, begins: str, role: str) -> None:
+    change = change_of(Wanted("vector", ("app",)), found, "app")
+    assert change
+    assert begins in change.text
+    assert change.role == role
+    assert ("CREATE SCHEMA public" in change.text) == (role == "postgres" and not found.lacking)
+
+
+def test_a_leader_with_an_older_package_downgrades_nothing() -> None:
+    assert change_of(Wanted("vector", ("app",)), Found("0.8.0", "0.10.0", "postgres"), "app") is None
+
+
+@pytest.mark.parametrize("server", [Server(True, False, {}), Server(False, True, {})], ids=["replica", "restart"])
+def test_nothing_is_due_on_a_replica_or_before_the_library_is_loaded(server: Server) -> None:
+    assert not list(changes(facts(), server, [Wanted("pg_cron", ("app",), is_preloaded=True)]))
+
+
+def test_a_host_without_the_package_is_named() -> None:
+    answers: list[object] = [{"state": "running", "role": "primary"}, {}, {"unavailable": ["vector"]}]
+    reading = read_postgres(Output(0, "\n".join(map(json.dumps, answers)), ""))
+    assert "uses vector" in reading.warnings[Code.EXTENSION_MISSING]
+
+
+@pytest.mark.parametrize(
+    ("statement", "words"),
+    [
+        (b"CREATE EXTENSION IF NOT EXISTS postgis WITH SCHEMA public", "add postgis to extensions"),
+        (b'CREATE EXTENSION "pg_graphql"', "Debian has no extension pg_graphql"),
+        (b"CREATE EXTENSION IF NOT EXISTS vector WITH SCHEMA extensions", "expects it in extensions"),
+    ],
+)
+def test_an_import_says_what_an_extension_lacks(statement: bytes, words: str) -> None:
+    assert words in advice(statement, {"vector": "public"})
+
+
+def test_a_dump_names_the_extensions_that_its_application_cannot_create() -> None:
+    text = b'CREATE EXTENSION "uuid-ossp";\nCREATE EXTENSION vector;\nCREATE EXTENSION plperl;\n' + DONE
+    assert {"vector": None, "plperl": None} in dump_loading.read([text]).changed.values()
+
+
+def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted() -> None:
+    text = b"COPY cron.job (a) FROM stdin;\n1\n\\.\nINSERT INTO cron.job VALUES (2);\nINSERT INTO own VALUES (3);\n"
+    asked: list[str] = []
+    answers = {PLACES: (("pg_cron", "pg_catalog"),), SETTINGS: (("cron.job", "", False, True),)}
+
+    def end_of(talk: Any) -> Any:
+        answer = None
+        try:
+            while True:
+                asked.append(talk.send(answer).text.decode())
+                answer = answers.get(asked[-1], ())
+        except StopIteration as end:
+            return end.value
+
+    end_of(end_of(dump_loading.load([text + DONE], "app", replace=False)))
+    assert [each for each in asked if each.startswith(("COPY", "INSERT"))] == ["INSERT INTO own VALUES (3)"]
+    assert end_of(dump_loading.count("app", ["cron.job"])) == {}

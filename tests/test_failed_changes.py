@@ -1,0 +1,39 @@
+"""What an apply says, and leaves behind, when a host cannot make a change."""
+
+from pathlib import Path
+
+import pytest
+
+from holdfast.model.logs import LogLine, LogQuery
+from holdfast.runner import gate
+from holdfast.runner.errors import RunError
+from holdfast.runner.journals import EPOCH
+from holdfast.wire.base import Wire
+from test_converge import Lab
+from toys import spec
+
+
+@pytest.mark.parametrize(
+    ("key", "drains"), [("file:/etc/store.conf", ["drain b", "undrain b"]), ("unit:store.service", ["drain b"])]
+)
+def test_a_member_that_fails_is_put_back_only_if_untouched(tmp_path: Path, key: str, drains: list[str]) -> None:
+    lab = Lab(tmp_path)
+    lab.roles(a="leader", b="replica", c="replica")
+    lab.apply()
+    lab.machines["b"].fails_at = key
+    with pytest.raises(RunError, match="cannot be done"):
+        lab.apply(spec(size=11))
+    assert [text for text in lab.machines["a"].done if "drain" in text] == drains
+
+
+def test_a_failed_start_shows_the_error_above_its_trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def journal(host: str, _wire: Wire, query: LogQuery, _timeout_s: float) -> tuple[LogLine, ...]:
+        texts = ("KeyError: no secret", *(f"\tfrom error.rb:{number}" for number in range(20)))
+        return tuple(LogLine(EPOCH, host, query.units[0], 6, text) for text in texts)
+
+    lab = Lab(tmp_path)
+    events = [{"event": "unit", "unit": "store.service", "action": "start"}, {"event": "failed", "why": "exit 1"}]
+    monkeypatch.setattr(lab.machines["b"], "_act", lambda _request: events)
+    monkeypatch.setattr(gate, "search_journal", journal)
+    with pytest.raises(RunError, match=r"b: exit 1\nlast error of store\.service: KeyError: no secret"):
+        lab.apply()

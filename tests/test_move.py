@@ -1,0 +1,214 @@
+"""A WordPress site moves in: its address, its settings, its cluster file, and the door that stays shut meanwhile."""
+
+import gzip
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from clikit import Desk
+from holdfast.cli.common import open_design
+from holdfast.cli.import_ import is_closed
+from holdfast.components.app.spec import directory
+from holdfast.components.galera.dump_loading import DUMPS
+from holdfast.components.galera.dump_rules import Translation
+from holdfast.model.errors import Exit
+from holdfast.model.parts import File
+from holdfast.moving import wordpress, wp_config
+from holdfast.moving.addresses import Relocation
+from holdfast.runner.vault import Vault
+
+SITE = Path(__file__).parent / "data/agency/site"
+DUMP = b"""-- MySQL dump
+CREATE TABLE `bk7_options` (`id` int PRIMARY KEY, `name` text, `value` text);
+INSERT INTO `other_options` VALUES (1,'home','http://another.example');
+INSERT INTO `bk7_options` VALUES (1,'siteurl','http://www.old-bakery.example'),(2,'home','http://www.old-bakery.example');
+-- Dump completed
+"""
+COUNTS = b"ALTER TABLE `a` MODIFY `n` int NOT NULL AUTO_INCREMENT"
+relocated = Relocation(["www.old.example"], "new.example.org", ["/home/me/www"], "/opt/live")
+
+
+def serialized(text: str) -> str:
+    return f's:{len(text.encode())}:"{text}";'
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ('<a href="http://www.old.example/a">', '<a href="https://new.example.org/a">'),
+        ("See HTTPS://Old.Example.", "See https://new.example.org."),
+        ("url(//old.example/a.png)", "url(//new.example.org/a.png)"),
+        (r'{"a":"http:\/\/old.example\/b"}', r'{"a":"https:\/\/new.example.org\/b"}'),
+        (r"http:\\\/\\\/old.example", r"https:\\\/\\\/new.example.org"),
+        ("?to=http%3A%2F%2Fold.example%2Fb", "?to=https%3A%2F%2Fnew.example.org%2Fb"),
+        ("/home/me/www/wp-content", "/opt/live/wp-content"),
+        (r'"\/home\/me\/www"', r'"\/opt\/live"'),
+    ],
+)
+def test_the_old_place_is_replaced_in_every_form_and_lengths_follow(old: str, new: str) -> None:
+    def nested(text: str) -> bytes:
+        custom = f"x:i:0;{serialized(text)}"
+        inner = serialized(f"a:1:{{{serialized('größe')}{serialized(text)}}}")
+        return f'a:2:{{i:0;{inner}i:1;C:11:"ArrayObject":{len(custom)}:{{{custom}}}}}'.encode()
+
+    assert relocated(old.encode()) == new.encode()
+    assert relocated(nested(old)) == nested(new)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "me@old.example",
+        "http://old.example.org http://old.example-shop.de http://shop.old.example http://old.example:8080",
+        "ftp://old.example",
+        "/home/me/www2 /backup/home/me/www",
+    ],
+)
+def test_what_only_looks_like_it_stays(text: str) -> None:
+    assert relocated(text.encode()) == text.encode()
+
+
+@pytest.mark.parametrize("text", ['a:1:{i:0;s:5:"http://old.example";}', r'{"a":"s:18:\"http://old.example\";"}'])
+def test_lengths_that_cannot_be_corrected_are_not_made_wrong(text: str) -> None:
+    assert relocated(text.encode()) is None
+
+
+def test_texts_of_a_dump_change_as_the_database_would_read_them() -> None:
+    rows = rb"""(1,'s:23:\"it''s\nhttp://old.example\";','it''s',0x27)"""
+    dump = b"INSERT INTO `it's` VALUES " + rows + b";\n-- Dump completed\n"
+    (insert,) = Translation(edit=lambda _, text: relocated(text) or text).steps([dump])
+    assert insert.text.endswith(rb"""(1,'s:28:"it\'s\nhttps://new.example.org";','it''s',0x27)""")
+    assert DUMPS.texts
+    assert list(DUMPS.texts([dump], "it's")) == [b's:23:"it\'s\nhttp://old.example";', b"it's"]
+
+
+@pytest.mark.parametrize(
+    ("text", "added"),
+    [
+        (b"`g` int, `n` int AUTO_INCREMENT, PRIMARY KEY (`g`,`n`))", ["KEY (`n`), `g`"]),
+        (b"`g` int, `n` int AUTO_INCREMENT, PRIMARY KEY (`g`), UNIQUE KEY `k` (`n`,`g`))", []),
+        (b"`n` int AUTO_INCREMENT PRIMARY KEY)", []),
+        (b"`g` int, `n` int); ALTER TABLE `a` ADD PRIMARY KEY (`g`,`n`);" + COUNTS, ["KEY (`n`), MOD"]),
+        (b"`g` int, `n` int); ALTER TABLE `a` ADD PRIMARY KEY (`n`);" + COUNTS, []),
+    ],
+)
+def test_a_counter_gets_the_key_that_innodb_needs(text: bytes, added: list[str]) -> None:
+    steps = Translation().steps([b"CREATE TABLE `a` (" + text + b";\n-- Dump completed\n"])
+    run = " ".join(each.text.decode() for each in steps)
+    assert re.findall(r"KEY \(`n`\), ...", run) == added
+
+
+def test_settings_stay_valid_php_and_lose_the_old_password() -> None:
+    old = """<?php
+declare(strict_types=1);
+/* define('DB_NAME', 'older'); it's over */
+define("DB_NAME", 'old'); # the name
+if (!defined('DB_PASSWORD'))
+    define('DB_PASSWORD', trim('se);cret'));
+defined('WP_HOME') || @define('WP_HOME', 'http://old.example');
+define('AUTH_KEY', 'define("DB_HOST", 1); // kept');
+"""
+    head, _, rest = wp_config.rewritten(old).partition(wp_config.MARK)
+    assert head == "<?php\ndeclare(strict_types=1);\n"
+    assert rest.endswith("""
+/* define('DB_NAME', 'older'); it's over */
+# the name
+if (!defined('DB_PASSWORD'))
+    null;
+defined('WP_HOME') || null;
+define('AUTH_KEY', 'define("DB_HOST", 1); // kept');
+""")
+    assert wp_config.constants(old)["DB_NAME"] == "old"
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    old = shutil.copytree(SITE, tmp_path / "old")
+    (old / "htaccess").rename(old / ".htaccess")
+    (old / "wp-settings.php").touch()
+    (old / ".user.ini").write_text("auto_prepend_file = '/home/bakery/public_html/wordfence-waf.php'\n")
+    (old / "wp-content/advanced-cache.php").write_text("<?php include '/home/bakery/public_html/wp-content/a.php';")
+    (old / "key.txt").symlink_to("/etc/passwd")
+    (tmp_path / "old.sql.gz").write_bytes(gzip.compress(DUMP))
+    return Desk(tmp_path, monkeypatch, capsys, down=set("abc"))
+
+
+def doings(desk: Desk) -> set[str]:
+    """Return which of these the servers would do: let visitors in, and run WordPress's cron."""
+    design = open_design(desk.folder / "cluster.yaml")
+    parts = (part for member in design.on("a") for part in design.parts[member])
+    texts = {Path(each.path).name: each.content for each in parts if isinstance(each, File)}
+    is_open = "if ($application = app)" not in texts["nginx.conf"]
+    assert is_open != is_closed(design, "app")
+    found = {"visitors": is_open, "cron": "wp-cron" in texts["app-job-cron.service"]}
+    return {what for what, does in found.items() if does}
+
+
+def as_if_imported(desk: Desk) -> None:
+    vault = Vault.beside(desk.folder / "cluster.yaml")
+    vault.note_import("app")
+    vault.save()
+
+
+def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: Desk) -> None:
+    old, file, site = desk.files(), desk.folder / "cluster.yaml", desk.folder / "site"
+    (desk.folder / "mail.password").write_text("sesame")
+    code, _, said = desk.holdfast(
+        "move", "old", "old.sql.gz", "--mail", "smtp.example", "--mail-user", "we@b.example"
+    )
+    assert (code, "sudo holdfast lab up" in said, ".htaccess:4" in said) == (Exit.OK, True, True), said
+    assert old.items() <= desk.files().items()
+    assert {"key.txt", "uploads", "gallery"}.isdisjoint(each.name for each in site.rglob("*"))
+    assert "include dirname(__DIR__, 1) . '/wp-content/a.php'" in (site / "wp-content/advanced-cache.php").read_text()
+    assert "hoster" not in (site / "wp-config.php").read_text()
+    # The real servers come next; the mail service is remembered, and the lab's address is not.
+    code, _, said = desk.holdfast(
+        "move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9"
+    )
+    assert (code, "no answer" in said) == (Exit.DEGRADED, True), said
+    design = open_design(file)
+    assert design.spec.mail
+    assert design.spec.mail.user == "we@b.example"
+    assert set(design.spec.domains) == {"www.old-bakery.example", "old-bakery.example"}
+    assert f"'{directory(design.spec.layers['app'])}/wordfence-waf.php'" in (site / ".user.ini").read_text()
+    assert doings(desk) == set()
+    as_if_imported(desk)
+    assert doings(desk) == {"visitors", "cron"}
+
+
+def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
+    desk.holdfast("move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9", "--rehearse")
+    as_if_imported(desk)
+    desk.holdfast("move", "old", "old.sql.gz")
+    assert doings(desk) == {"visitors"}
+    desk.holdfast("move", "old", "old.sql.gz", "--replace")
+    assert doings(desk) == set()
+    as_if_imported(desk)
+    assert doings(desk) == {"visitors", "cron"}
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "why"),
+    [
+        ("old.sql.gz", DUMP.replace(b"bk7_", b"wp_"), "no table bk7_options"),
+        ("old.sql.gz", DUMP.replace(b"bakery.example'", b"bakery.example/blog'"), "not at the top of a domain"),
+        ("old/wp-config.php", b"<?php define('MULTISITE', true);", "multisite"),
+        ("cluster.yaml", b"name: mine", "is there already"),
+    ],
+)
+def test_what_cannot_be_moved_is_refused_before_anything_is_written(
+    desk: Desk, name: str, text: bytes, why: str
+) -> None:
+    (desk.folder / name).write_bytes(text)
+    before = desk.files()
+    code, _, said = desk.holdfast("move", "old", "old.sql.gz")
+    assert (code, why in said, desk.files() == before) == (Exit.ERROR, True, True), said
+
+
+def test_feeds_keep_the_ids_of_their_posts(desk: Desk) -> None:
+    origin = wordpress.Origin(("old.example",), ())
+    rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), origin, "new.example")
+    assert rewriting("bk7_posts", b"http://old.example/?p=1") == b"http://old.example/?p=1"
+    assert rewriting("bk7_postmeta", b"http://old.example/?p=1") == b"https://new.example/?p=1"

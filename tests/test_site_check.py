@@ -1,0 +1,159 @@
+"""What `check` reads in a PHP site, and what is made of its `.htaccess` files."""
+
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.app.php_syntax import refused
+from holdfast.components.app.service.htaccess import found_in, ini, section
+from holdfast.components.app.site_check import site_weaknesses
+from holdfast.components.app.weaknesses import weaknesses
+from holdfast.components.app.written import written_folders
+from holdfast.design.parse import parse
+from holdfast.model.spec import Spec
+from holdfast.model.tree import Tree
+
+TEXT = """\
+name: blog
+hosts: {a: 10.5.0.1, b: 10.5.0.2, c: 10.5.0.3}
+layers:
+  edge: {vip: 10.5.0.100}
+  app: {source: site, php: ., files: [up]}
+  uploads: {kind: files}
+"""
+
+
+def spec(text: str = TEXT) -> Spec:
+    return parse(text, "cluster.yaml", lambda *_: "0" * 64)
+
+
+PLAIN = spec()
+
+
+def found(files: dict[str, str], cluster: Spec = PLAIN) -> list[str]:
+    every = site_weaknesses(cluster, cluster.layers["app"], Tree(tuple(files), files.__getitem__))
+    return [f"{each.where}: {each.what} → {each.remedy}" for each in every]
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        *("$s{0};", "$this->s{$i + 1};", "$a['k']{1};", "$a =& new B;", "$a = &new B;", "(real) $a;"),
+        *("function __autoload($c) {}", "class Match {}", "create_function('', '');", "@mysql_connect ();"),
+        *("while (list($k) = each($a));", "eregi_replace($a);", "\\get_magic_quotes_gpc();"),
+    ],
+)
+def test_what_php_refuses_is_found_in_code_only(code: str) -> None:
+    before = "it's <b><?php /* ' */ $x = \"\\\" ?>\"; // it's ?> ' <?php\n$y = <<<E\n it's\n E;\n"
+    assert [each[1] for each in refused({"a.php": before + code})] == [5]
+    for text in (f"// {code}", f"/*\n{code} */", f'"{code}";', f"<<<'E'\n{code}\nE;", f"?> {code}"):
+        assert not list(refused({"a.php": f"<?php {text}"}))
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        *("foreach($a as $b) {}", "$a->each($f); A::each($f);", "function each($a) {}", "$a->{$b}; ${$c};"),
+        *("class Matcher {}", "if (function_exists('mysql_connect')) mysql_connect();", "$a && new B;"),
+    ],
+)
+def test_what_only_looks_like_it_is_not(code: str) -> None:
+    assert not list(refused({"a.php": f"<?php {code}"}))
+
+
+def test_a_site_may_bring_a_function_that_is_gone() -> None:
+    own = "<?php if (!function_exists('each')) { function each(&$a) {} }"
+    assert not list(refused({"a.php": "<?php each($a);", "b.php": own}))
+
+
+def test_an_old_plugin_is_one_finding() -> None:
+    files = {f"wp-content/plugins/old/{name}.php": "<?php\n$s{0};" for name in ("a", "b/c", "tests/d")}
+    where = "site/wp-content/plugins/old/a.php:2"
+    assert found(files) == [
+        f"{where}: PHP 8.4 refuses an index in braces (and in 1 more) → update old, or write $s[0]"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "said"),
+    [
+        (
+            "a.php",
+            "<?php\nrequire '/home/me/public_html/b.php';",
+            ":2: '/home/me/public_html/b.php' is a path of the",
+        ),
+        ("a.php", "<?php // '/var/www/x'\nget('/home/news/1'); $root . '/var/www/x';", ""),
+        (".htaccess", "#AuthUserFile /var/www/a\nAuthUserFile /var/www/b", ":2: '/var/www/b' is a path of the old"),
+        (".user.ini", "auto_prepend_file='/var/www/waf.php'", ":1: '/var/www/waf.php' is a path"),
+        (".htaccess", "RewriteCond %{HTTPS} off\nphp_value upload_max_filesize 64M", ""),
+        (".htaccess", "php_value upload_max_filesize 1G", "give the edge max_body_size: 1g"),
+        (".htaccess", "<Files a.php>\nphp_value memory_limit 1G\n</Files>", ":2: memory_limit is ignored inside"),
+        (".htaccess", "php_value session.save_path ../s", "session.save_path is ignored"),
+        ("up/.htaccess", "RewriteCond %{HTTPS} off", "%{HTTPS} is always off"),
+        ("a.php", "<?php session_start();", "add cache: {}"),
+        ("a.php", "<?php mail($to);", "none gets out"),
+        ("a.php", "<?php $a->mail($to); wp_mail($to);", ""),
+        ("old.sql.gz", "", "every release takes 'old.sql.gz'"),
+        ("wp-content/plugins/backup/schema.sql", "", ""),
+        ("wp-content/gallery/a.jpg", "", "add wp-content/gallery to files"),
+        ("up/uploads/a.jpg", "", ""),
+        ("up/db.sqlite", "SQLite format 3\0", "would damage this SQLite database"),
+        ("up/Thumbs.db", "", ""),
+    ],
+)
+def test_a_fault_is_named_once_with_its_place(name: str, text: str, said: str) -> None:
+    assert [said in each for each in found({name: text})] == ([True] if said else [])
+
+
+def test_the_cures_cure() -> None:
+    cured = spec(f"{TEXT}  cache: {{}}\nmail: {{server: smtp.example.org, sender: web@example.org}}\n")
+    assert not found({"a.php": "<?php session_start(); mail($to);"}, cured)
+
+
+def test_folders_that_each_host_has_for_itself_are_named() -> None:
+    apart = spec(TEXT.replace("  uploads: {kind: files}\n", ""))
+    assert any("up is missing on the others" in each.what for each in weaknesses(apart, apart.layers["app"]))
+    local = spec(TEXT.replace("[up]", "[up, wp-content/cache], local: [wp-content/cache]"))
+    assert "the others show the old page" in found({}, local)[0]
+
+
+def test_written_folders_are_known_below_the_document_root_too() -> None:
+    names = ("artisan", "public/wp-config.php", "public/wp-content/uploads/a/uploads/b.png", "lib/upload/a.php")
+    assert written_folders(names, "public") == ("public/wp-content/uploads", "storage")
+
+
+def test_php_gets_the_settings_that_it_can_start_with() -> None:
+    text = """\
+php_flag register_globals on
+php_flag display_errors Off
+php_value auto_prepend_file /home/gone/waf.php
+php_value session.save_path /tmp
+<IfModule mod_php5.c>
+php_value memory_limit 8M
+</IfModule>
+<IfModule php7_module>
+php_value user_agent \\
+ 'a "${B}"'
+</IfModule>
+"""
+    known, root = (
+        ("display_errors", "auto_prepend_file", "session.save_path", "memory_limit", "user_agent"),
+        Path("/r"),
+    )
+    expected = 'display_errors = "0"\nuser_agent = "a \\"\\${B}\\""\n'
+    assert ini(root, root, text, known) == expected
+    assert ini(root / "a", root, text, known) == f"[PATH=/r/a]\n{expected}"
+
+
+def test_a_rule_on_https_tests_how_the_visitor_came() -> None:
+    text = "RewriteCond %{HTTPS} off\r\nphp_flag a on\n<Odd>\nRewriteCond a b\n</Odd>\n<Files a>\n</Files>"
+    kept = section(Path("/r"), text, ("rewritecond", "<files")).splitlines()[2:6]
+    assert kept == ["RewriteCond %{ENV:VISITOR_HTTPS} off", "<Files a>", "</Files>", "</Directory>"]
+
+
+def test_no_file_is_read_that_a_visitor_may_have_brought(tmp_path: Path) -> None:
+    for folder in (".", "-first", "up", "up/below"):
+        (tmp_path / folder).mkdir(exist_ok=True)
+        (tmp_path / folder / ".htaccess").touch()
+    (tmp_path / "link").symlink_to("up")
+    assert list(dict(found_in(tmp_path, {f"{tmp_path}/up"}))) == [tmp_path, tmp_path / "-first"]

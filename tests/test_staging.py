@@ -1,0 +1,195 @@
+"""A staging copy is kept apart from production, and what comes back from it is a stranger's."""
+
+import asyncio
+import base64
+import os
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from functools import cache
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.staging.build import obstacle
+from holdfast.design.design import Design, make_design
+from holdfast.design.parse import parse
+from holdfast.host import disks
+from holdfast.model.member import Member
+from holdfast.model.parts import Effect, File, values_in
+from holdfast.model.restore import RecoveryTarget
+from holdfast.model.spec import Spec
+from holdfast.model.staging import Staging
+from holdfast.moving import promotion
+from holdfast.moving.promotion import Change, Listing
+from holdfast.runner.errors import RunError
+from holdfast.runner.operation import dumps
+from holdfast.views.staging import change_lines
+
+FILE = """
+name: bakery
+hosts: {a: 10.77.0.11, b: 10.77.0.12, c: 10.77.0.13}
+layers:
+  edge: {vip: 10.77.0.100}
+  app: {source: site, php: ., domains: [example.org], files: [uploads], secrets: [SALT],
+        environment: {URL: "https://example.org/", OWNER: me@example.org}, schedule: {cron: {command: x, at: daily}}}
+  uploads: {kind: files}
+  database: {engine: ENGINE}
+  cache: {}
+  backup: {}
+"""
+COPY = Member("staging", "b")
+ENGINES = pytest.mark.parametrize("engine", ["galera", "postgres"])
+
+
+def spec_of(text: str) -> Spec:
+    return replace(parse(text, "cluster.yaml", lambda *_: "0" * 64), given={"app": ("STRIPE_KEY",)})
+
+
+@cache
+def designs(engine: str) -> tuple[Design, Design]:
+    """Without a copy, and with one."""
+    spec = spec_of(FILE.replace("ENGINE", engine))
+    return make_design(spec), make_design(replace(spec, stagings={"app": Staging("staging.example.org", "b")}))
+
+
+@ENGINES
+def test_a_copy_has_no_secret_of_production_and_no_way_to_its_data(engine: str) -> None:
+    before, after = designs(engine)
+    files = {each.path: each.content for each in after.parts[COPY] if isinstance(each, File)}
+    assert {name for text in files.values() for name in values_in(text)}.isdisjoint(
+        each.name for each in before.secrets()
+    )
+    (reach,) = (each for each in after.contexts[COPY].outgoing.reaches if "staging" in each.untrusted.user.name)
+    assert (reach.uses, 587 in reach.untrusted.barred) == ((("127.0.0.1", 25),), True)
+    relay = after.parts[Member("exim", "b")]
+    assert any("queue=catch.staging_app" in each.content for each in relay if isinstance(each, File))
+    environment = files["/etc/holdfast/app-staging_app.env"]
+    assert f"@127.0.0.1:{reach.own[1]}/app?" in environment
+    assert 'URL="https://staging.example.org/"' in environment
+    assert "staging" not in environment.partition("OWNER=")[2].partition("\n")[0]
+    assert not [path for path in files if "cron" in path]
+
+
+@ENGINES
+def test_production_is_at_most_reloaded_for_a_copy(engine: str) -> None:
+    before, after = designs(engine)
+    changed = {(each.component, part) for each, own in before.parts.items() for part in {*after.parts[each]} - {*own}}
+    assert max(part.effect for _, part in changed if isinstance(part, File)) is Effect.RELOAD
+    assert {name for name, _ in changed}.isdisjoint((engine, "haproxy", "gluster", "restic", "pgbackrest"))
+
+
+@ENGINES
+def test_every_host_of_the_database_can_dump_it_from_the_backups(engine: str) -> None:
+    target = RecoveryTarget(None, "", None, "", ("latest",))
+    assert set(dumps(designs(engine)[0], engine, target, "app")) == {"a", "b", "c"}
+
+
+def test_an_application_may_still_be_called_staging() -> None:
+    own = "  staging: {kind: app, source: site, php: ., domains: [try.example.org]}\n"
+    spec = spec_of(FILE.replace("ENGINE", "postgres") + own)
+    assert obstacle(spec, spec.layers["app"]) == "the copy would be called staging, as a layer is"
+
+
+def test_a_copy_leaves_a_fifth_of_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((0, disks.MIB, 1000, 300, 300, 0, 0, 0, 0, 0)))
+    assert not disks.refuses_copy(tmp_path, 99 * disks.MIB)
+    assert "lacks 51 MB" in disks.refuses_copy(tmp_path, 150 * disks.MIB)
+
+
+# What comes back
+
+
+def digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest() if text else ""
+
+
+def change(name: str, before: str, now: str) -> Change:
+    return Change(name, digest(before), digest(now), len(now))
+
+
+async def lines_of(*texts: str) -> AsyncIterator[str]:
+    for text in texts:
+        yield base64.b64encode(text.encode()).decode()
+        yield "."
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("../x", "/etc/x", "a//b", ".git/hooks/pre-commit", "a/.GIT/config", "GIT~1/config", ".holdfast/vault.json"),
+        *(".envrc", ".htaccess/x", "a\\..\\b", "a\nb", "\x1b[2J", "\udcff", "node_modules/x.js"),
+    ],
+)
+def test_a_dangerous_name_is_left_out(name: str) -> None:
+    (found,) = promotion.changes(Listing({}, {name: (digest("x"), 1)}))
+    assert found.left_out
+    assert change_lines([found])[0].isprintable()
+
+
+@pytest.mark.parametrize("entry", [("link to /etc/passwd", 0), ("other", 0), ("../x", 1), (digest("x"), 2**40)])
+def test_only_a_plain_file_of_a_sane_size_is_taken(entry: tuple[str, int]) -> None:
+    assert promotion.changes(Listing({}, {"a.php": entry}))[0].left_out
+
+
+def test_changes_are_told_by_plugin_and_litter_is_not() -> None:
+    one, two, plugin = (digest("1"), 1), (digest("2"), 1), "wp-content/plugins/shop/"
+    before = {f"{plugin}a.php": one, f"{plugin}b.php": one, "index.php": one}
+    now = {f"{plugin}a.php": two, "index.php": one, ".htaccess": one, "wp-content/debug.log": one}
+    assert change_lines(promotion.changes(Listing(before, now))) == [
+        ".htaccess  new",
+        f"{plugin}  1 changed, 1 removed",
+    ]
+    assert len(promotion.changes(Listing(before, now), [plugin])) == 2
+
+
+def test_nothing_of_the_user_is_overwritten(tmp_path: Path) -> None:
+    for name in ("mine.php", "same.php", "cluster.yaml"):
+        (tmp_path / name).write_text(name)
+    (tmp_path / "link").symlink_to(".git")
+    private = frozenset({((tmp_path / "cluster.yaml").stat().st_dev, (tmp_path / "cluster.yaml").stat().st_ino)})
+    bad = [change("mine.php", "1", "2"), change("link/config", "", "2"), change("cluster.yaml", "cluster.yaml", "2")]
+    good, built = [change("same.php", "1", "same.php"), change("new/a.php", "", "2")], change("built.php", "1", "2")
+
+    def named(is_built: bool) -> list[str]:
+        return [
+            each.partition(":")[0] for each in promotion.conflicts(tmp_path, [*bad, *good, built], private, is_built)
+        ]
+
+    assert named(is_built=True) == [each.name for each in bad]
+    assert named(is_built=False)[-1] == built.name
+
+
+@pytest.mark.parametrize("sent", [(), ("3",), ("2" * 100,)], ids=["nothing", "another", "longer"])
+def test_only_what_was_shown_is_received(tmp_path: Path, sent: tuple[str, ...]) -> None:
+    with pytest.raises(RunError, match="has changed since it was listed"):
+        asyncio.run(promotion.receive(lines_of(*sent), [change("a.php", "1", "2")], tmp_path))
+
+
+def test_a_folder_may_become_a_file_and_a_second_run_changes_nothing(tmp_path: Path) -> None:
+    source = tmp_path / "site"
+    (source / "old").mkdir(parents=True)
+    (source / "old/a.php").write_text("1")
+    wanted = [change("new/b.php", "", "3"), change("old", "", "2"), change("old/a.php", "1", "")]
+    assert not [*promotion.conflicts(source, wanted, frozenset(), is_built=False)]
+    asyncio.run(promotion.receive(lines_of("3", "2"), wanted[:2], tmp_path))
+    for _ in range(2):
+        promotion.put(source, wanted, tmp_path)
+        assert not [*promotion.conflicts(source, wanted, frozenset(), is_built=False)]
+    assert {each.name: each.read_text() for each in source.rglob("*") if each.is_file()} == {"b.php": "3", "old": "2"}
+
+
+def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -> None:
+    (tmp_path / "code/uploads").mkdir(parents=True)
+    for name in ("a.php", "uploads/b.jpg"):
+        (tmp_path / "code" / name).write_text("1")
+    (tmp_path / "code/etc").symlink_to("/etc")
+    os.mkfifo(tmp_path / "code/pipe")
+    own = {each.path: each.content for each in designs("galera")[1].parts[COPY] if isinstance(each, File)}
+    settings = own["/etc/app-staging_app/staging.json"].replace("/var/lib/holdfast-staging/app", str(tmp_path))
+    (tmp_path / "settings").write_text(settings.replace('"app-staging_app"', '"root"'))
+    tool = (sys.executable, "-m", "holdfast.components.staging.service.tool", str(tmp_path / "settings"), "list")
+    listing = promotion.read_listing(subprocess.run(tool, capture_output=True, text=True, check=True).stdout)
+    assert listing.now == {"a.php": (digest("1"), 1), "etc": ("link to /etc", 0), "pipe": ("other", 0)}
