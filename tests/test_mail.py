@@ -211,3 +211,15 @@ def test_a_mail_is_shown_decoded_and_cannot_steer_the_terminal() -> None:
     encoded = f"{head}Content-Transfer-Encoding: quoted-printable\n\n/reset?key=3Dab=\ncd =1B[2J\n"
     assert readable_mail(encoded) == "Subject: Reset\n\n/reset?key=abcd [2J\n"
     assert readable_mail(f"{head}\nGrüße\n") == "Subject: Reset\n\nGrüße\n"
+
+
+def test_sendmail_takes_no_option_that_runs_a_command_or_names_a_file() -> None:
+    script = files_on(CLUSTER, "b")["/usr/local/lib/holdfast/sendmail"].content.replace("/usr/bin/msmtp", "true")
+
+    def code(words: str) -> int:
+        return subprocess.run(
+            ("bash", "-c", script, "-", *words.split()), capture_output=True, check=False
+        ).returncode
+
+    assert {*map(code, ("-t -i -fX@b.example", "-oi -f a@b.example -- c@d.example", "-ti -FCron -B8BITMIME"))} == {0}
+    assert {*map(code, ("-fa --passwordeval=id", "-f -- --passworde id", "-X/tmp/a.php", "-tCupload.txt"))} == {64}
