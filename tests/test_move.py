@@ -212,3 +212,10 @@ def test_feeds_keep_the_ids_of_their_posts(desk: Desk) -> None:
     rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), origin, "new.example")
     assert rewriting("bk7_posts", b"http://old.example/?p=1") == b"http://old.example/?p=1"
     assert rewriting("bk7_postmeta", b"http://old.example/?p=1") == b"https://new.example/?p=1"
+
+
+def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
+    kept = (".htaccess", ".gitignore", ".well-known/a", "a/.vite/manifest.json", "head/head.php")
+    tools = (".git/config", ".git/HEAD", "a/.GIT", "b/HEAD", ".vscode/tasks.json")
+    site = wordpress.OldSite(Path(), (*kept, *tools), (), "", {})
+    assert (site.code, site.tools) == (kept, (".git", ".vscode", "a/.GIT", "b/HEAD"))

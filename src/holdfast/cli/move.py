@@ -185,6 +185,8 @@ def _copy(site: OldSite, origin: Origin, source: Path) -> None:
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
     if site.links:
         say(f"left out, as links or special files: {listed(site.links)}")
+    if site.tools:
+        say(f"left out, as git or an editor would run what they say: {listed(site.tools)}")
     if wordpress.OBJECT_CACHE in site.names:
         say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
     if wordpress.PATIENT_DATABASE in site.names:

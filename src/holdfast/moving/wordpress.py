@@ -31,6 +31,8 @@ BY_HAND = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Where WordPress and its plugins write the path of the site.
 _SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
+# Git, editors and shells run what these say, on the operator's computer. With HEAD, any folder can be a repository.
+_TOOLS = re.compile(r"(?is)(.*?/)??(\.(devcontainer|envrc|git|github|hg|holdfast|idea|venv|vscode)(?=/|$)|HEAD$)")
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
 # The site's folder on the old server. Its first word tells it from the path of a URL.
 _FOLDER = re.compile(
@@ -61,7 +63,13 @@ class OldSite:
     def code(self) -> tuple[str, ...]:
         """The files that belong into a release. The object cache would look for a server of the old hoster's."""
         data = tuple(f"{each}/" for each in self.written)
-        return tuple(name for name in self.names if not name.startswith(data) and name != OBJECT_CACHE)
+        own = (name for name in self.names if not name.startswith(data) and name != OBJECT_CACHE)
+        return tuple(name for name in own if not _TOOLS.match(name))
+
+    @property
+    def tools(self) -> tuple[str, ...]:
+        """The repositories and settings of developers' tools, which are no part of its code."""
+        return tuple(sorted({found[0] for found in map(_TOOLS.match, self.names) if found}))
 
     def brings(self, folder: str) -> bool:
         """Tell whether a folder has files to import. Those of a cache have the old address, and are made again."""
