@@ -120,7 +120,7 @@ async def lines_of(*texts: str) -> AsyncIterator[str]:
     "name",
     [
         *("../x", "/etc/x", "a//b", ".git/hooks/pre-commit", "a/.GIT/config", "GIT~1/config", ".holdfast/vault.json"),
-        *(".envrc", ".htaccess/x", "a\\..\\b", "a\nb", "\x1b[2J", "\udcff", "node_modules/x.js"),
+        *(".envrc", ".htaccess/x", "a\\..\\b", "a\nb", "\x1b[2J", "\udcff", "node_modules/x.js", "HEAD", "a/head"),
     ],
 )
 def test_a_dangerous_name_is_left_out(name: str) -> None:

@@ -78,6 +78,8 @@ def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
         return "its name is unsafe"
     if any(each.startswith(".") for each in parts[:-1]) or (parts[-1].startswith(".") and parts[-1] != ".htaccess"):
         return "it is hidden"
+    if parts[-1].upper() == "HEAD":
+        return "git would take its folder for a repository, and run what that says"
     if IGNORED.intersection(parts):
         return "no release has such a folder"
     if not 0 <= size_bytes <= FILE_BYTES_MAX:
