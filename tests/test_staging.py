@@ -193,3 +193,13 @@ def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -
     tool = (sys.executable, "-m", "holdfast.components.staging.service.tool", str(tmp_path / "settings"), "list")
     listing = promotion.read_listing(subprocess.run(tool, capture_output=True, text=True, check=True).stdout)
     assert listing.now == {"a.php": (digest("1"), 1), "etc": ("link to /etc", 0), "pipe": ("other", 0)}
+
+
+def test_no_upload_runs_on_a_copy_by_way_of_a_link(tmp_path: Path) -> None:
+    texts = (each.content for each in designs("galera")[1].parts[COPY] if isinstance(each, File))
+    start = next(each for each in texts if "uploads=()" in each).partition("# For php_value")[0]
+    for link, folder in {"media": "uploads/public", "library": "code"}.items():
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / link).symlink_to(folder)
+    script = start.replace("/opt/holdfast/app/current", str(tmp_path)) + 'echo "${uploads[@]}"'
+    assert subprocess.check_output(("bash", "-c", script), text=True) == f'-c Use Uploads "{tmp_path}/media"\n'
