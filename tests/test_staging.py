@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.cli.run import print_lines
 from holdfast.components.staging.build import obstacle
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
@@ -203,3 +204,11 @@ def test_no_upload_runs_on_a_copy_by_way_of_a_link(tmp_path: Path) -> None:
         (tmp_path / link).symlink_to(folder)
     script = start.replace("/opt/holdfast/app/current", str(tmp_path)) + 'echo "${uploads[@]}"'
     assert subprocess.check_output(("bash", "-c", script), text=True) == f'-c Use Uploads "{tmp_path}/media"\n'
+
+
+def test_a_command_on_a_copy_steers_no_terminal(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    print_lines(["\x1b[31mplugin\x1b]52;c;aWQ=\x07"])
+    assert capsys.readouterr().out == "plugin]52;c;aWQ=\n"

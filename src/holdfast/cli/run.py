@@ -1,12 +1,16 @@
 """The verb that runs a command as an application would run it."""
 
 import asyncio
+import re
+import sys
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
 from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, cluster_of, open_design
 from holdfast.cli.remote_command import as_application, follow
+from holdfast.cli.terminal import harmless
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 
@@ -30,7 +34,13 @@ def run(
 async def run_as(cluster: Cluster, component: str, words: tuple[str, ...]) -> int:
     """Run a command on a host of an application; return its exit code. Raises RunError."""
     async with as_application(cluster, component) as (wire, argv):
-        code = await follow(wire, argv(words), lambda lines: typer.echo("\n".join(lines)) if lines else None)
+        code = await follow(wire, argv(words), print_lines)
     if code is None:
         raise RunError("the command ended without an exit code")
     return code
+
+
+def print_lines(lines: Sequence[str]) -> None:
+    """Print what an application says. It may be hacked, so only a file or a pipe gets its control characters."""
+    for line in lines:
+        typer.echo(harmless(re.sub(r"\x1b\[[\d;]*m", "", line)) if sys.stdout.isatty() else line)

@@ -39,19 +39,19 @@ talk = Console(stderr=True, highlight=False)
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
-def _harmless(text: str) -> str:
+def harmless(text: str) -> str:
     """Errors and events quote servers, whose words must not steer a terminal. Lines and tabs stay."""
     return _CONTROL.sub("", text)
 
 
 def complain(text: str) -> None:
     """Print an error, as it is, on stderr."""
-    talk.print(_harmless(text), style="red", markup=False, soft_wrap=True)
+    talk.print(harmless(text), style="red", markup=False, soft_wrap=True)
 
 
 def say(text: str) -> None:
     """Print a sentence for the person at the terminal, on stderr."""
-    talk.print(_harmless(text), markup=False, soft_wrap=True)
+    talk.print(harmless(text), markup=False, soft_wrap=True)
 
 
 def emit(form: Format, data: Any, picture: RenderableType) -> None:
@@ -76,7 +76,7 @@ def tell(event: Event) -> None:
             say(event.text)
         return
     clear = "\x1b[1A\x1b[2K" if event.waiting else ""
-    sys.stderr.write(clear + _harmless(event.text)[: talk.width - 1] + "\n")
+    sys.stderr.write(clear + harmless(event.text)[: talk.width - 1] + "\n")
 
 
 def confirm(question: str, yes: bool) -> None:
