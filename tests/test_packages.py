@@ -24,7 +24,7 @@ from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Once, Unit, put_values
 from holdfast.model.probes import Output
 from holdfast.runner.authority import issue, new_authority
-from holdfast.runner.journals import search_journal
+from holdfast.runner.journals import FIELDS, search_journal
 from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.vault import Vault
 from test_applications import design, file, refused
@@ -187,3 +187,10 @@ def test_a_journal_is_read_whatever_programs_wrote_into_it() -> None:
     wire = FakeWire("a", lambda *_: Output(0, "".join(f"{json.dumps(each)}\n" for each in entries)))
     found = [(each.unit, each.level, each.text) for each in asyncio.run(search_journal("a", wire, LogQuery(), 1))]
     assert found == [("app.service", 3, "\x1bo\ufffd"), ("odd", 6, "['a', 'b']"), ("systemd", 6, "Stopped")]
+
+
+def test_nobody_hides_a_line_or_chooses_its_unit() -> None:
+    line = {"__REALTIME_TIMESTAMP": "1", "MESSAGE": f"GET /{FIELDS}", "_UID": "998"}
+    entries = [line | {"SYSLOG_IDENTIFIER": each} for each in ("sudo", "patroni")]
+    wire = FakeWire("a", lambda *_: Output(0, "".join(f"{json.dumps(each)}\n" for each in entries)))
+    assert [each.unit for each in asyncio.run(search_journal("a", wire, LogQuery(), 1))] == ["user 998"]

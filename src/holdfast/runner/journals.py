@@ -9,7 +9,7 @@ from holdfast.model.logs import LEVELS, LogLine, LogQuery
 from holdfast.model.probes import object_in
 from holdfast.wire.base import Wire, WireError
 
-FIELDS = "MESSAGE,PRIORITY,_SYSTEMD_UNIT,SYSLOG_IDENTIFIER"
+FIELDS = "MESSAGE,PRIORITY,_SYSTEMD_UNIT,SYSLOG_IDENTIFIER,_UID"
 EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -21,9 +21,13 @@ async def search_journal(host: str, wire: Wire, query: LogQuery, timeout_s: floa
         raise WireError(f"{host}: {answer.stderr.strip() or 'its journal cannot be read'}")
     # Texts may have other signs that end a line in Python's eyes.
     entries = map(object_in, answer.stdout.split("\n"))
-    lines = [_line(host, each) for each in entries if "__REALTIME_TIMESTAMP" in each]
-    # sudo logs this very question, with all its words.
-    return tuple(each for each in reversed(lines) if FIELDS not in each.text)
+    lines = [_line(host, each) for each in entries if "__REALTIME_TIMESTAMP" in each and not _is_question(each)]
+    return tuple(reversed(lines))
+
+
+def _is_question(entry: dict[str, Any]) -> bool:
+    """sudo logs this very question. A visitor who puts its words into a URL must not vanish with it."""
+    return entry.get("SYSLOG_IDENTIFIER") == "sudo" and FIELDS in str(entry.get("MESSAGE"))
 
 
 def command(query: LogQuery) -> Iterator[str]:
@@ -52,8 +56,10 @@ def _line(host: str, entry: dict[str, Any]) -> LogLine:
     # What has control characters, such as colours, comes as numbers. A program may send any field twice.
     if isinstance(text, list) and all(isinstance(each, int) for each in text):
         text = bytes(text).decode(errors="replace")
+    # The journal misses the unit of a process that has ended at once, and anybody can choose an identifier.
+    name = entry.get("SYSLOG_IDENTIFIER", "") if entry.get("_UID", "0") == "0" else f"user {entry['_UID']}"
     # What systemd says about a unit is not that unit's word.
-    unit = str(entry.get("_SYSTEMD_UNIT") or entry.get("SYSLOG_IDENTIFIER", "")).replace("init.scope", "systemd")
+    unit = str(entry.get("_SYSTEMD_UNIT") or name).replace("init.scope", "systemd")
     return LogLine(
         EPOCH + timedelta(microseconds=int(entry["__REALTIME_TIMESTAMP"])),
         host,
