@@ -19,6 +19,7 @@ from holdfast.components.postgres.service import relay as postgres
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.host import relay
+from holdfast.host.errors import Failed
 from holdfast.model.logs import LogQuery
 from holdfast.model.member import Member
 from holdfast.model.parts import Certificate, Once, Unit, put_values
@@ -194,3 +195,14 @@ def test_nobody_hides_a_line_or_chooses_its_unit() -> None:
     entries = [line | {"SYSLOG_IDENTIFIER": each} for each in ("sudo", "patroni")]
     wire = FakeWire("a", lambda *_: Output(0, "".join(f"{json.dumps(each)}\n" for each in entries)))
     assert [each.unit for each in asyncio.run(search_journal("a", wire, LogQuery(), 1))] == ["user 998"]
+
+
+def test_a_relay_keeps_no_huge_login_in_its_memory() -> None:
+    async def read() -> None:
+        client = asyncio.StreamReader()
+        client.feed_data(b"\xff\xff\xff\x01")
+        client.feed_eof()
+        await mariadb.read(client)
+
+    with pytest.raises(Failed, match="too long"):
+        asyncio.run(read())

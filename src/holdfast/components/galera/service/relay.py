@@ -11,6 +11,8 @@ from holdfast.host.errors import Failed
 CLIENT_SSL = 0x08
 # A request for TLS is the beginning of a login, up to the user's name.
 SSL_REQUEST_BYTES = 32
+# Twice what the attributes of a connection may have. The protocol allows 16 MB, to clients without a password.
+LOGIN_MAX_BYTES = 2**17
 OK, ERROR = b"\x00", b"\xff"
 
 
@@ -40,9 +42,11 @@ async def handshake(client: relay.Stream, server: relay.Server) -> relay.Stream:
 
 
 async def read(source: asyncio.StreamReader | relay.Server) -> tuple[int, bytes]:
-    """Return the sequence number and the payload of the next packet. Raises EOFError."""
+    """Return the sequence number and the payload of the next packet. Raises EOFError, Failed."""
     head = await source.readexactly(4)
-    return head[3], await source.readexactly(int.from_bytes(head[:3], "little"))
+    if (size_bytes := int.from_bytes(head[:3], "little")) > LOGIN_MAX_BYTES:
+        raise Failed("the login is too long")
+    return head[3], await source.readexactly(size_bytes)
 
 
 def packet(number: int, payload: bytes) -> bytes:
