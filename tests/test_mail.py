@@ -223,3 +223,12 @@ def test_sendmail_takes_no_option_that_runs_a_command_or_names_a_file() -> None:
 
     assert {*map(code, ("-t -i -fX@b.example", "-oi -f a@b.example -- c@d.example", "-ti -FCron -B8BITMIME"))} == {0}
     assert {*map(code, ("-fa --passwordeval=id", "-f -- --passworde id", "-X/tmp/a.php", "-tCupload.txt"))} == {64}
+
+
+def test_the_log_of_a_mail_does_not_grow_with_its_attempts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queues, "SPOOL", tmp_path)
+    log = tmp_path / "send.app/msglog/ID"
+    log.parent.mkdir(parents=True)
+    log.write_text(LOG * 100)
+    queues.run()
+    assert (log.stat().st_size <= queues.LOG_MAX_BYTES, log.read_text().endswith(LOG)) == (True, True)

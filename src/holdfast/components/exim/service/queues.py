@@ -25,6 +25,7 @@ from holdfast.model.mail_queue import HOST_ITSELF, KEPT_DAYS, MailState, QueuedM
 USER, EXIM, SPOOL = "Debian-exim", "/usr/sbin/exim4", Path("/var/spool/exim4")
 RELAY, TIMER = ("127.0.0.1", 25), "holdfast-mail-queue.timer"
 TEST_TIMEOUT_S, RUN_TIMEOUT_S = 75.0, 1800.0
+LOG_MAX_BYTES = 8192
 # A line of a message's log, up to the words of the service or the system.
 _FAILURE = re.compile(r" R=\w+ .*?: (?!retry time not reached)(.*)")
 _DIALOGUE = re.compile("SMTP error from remote mail server after (pipelined )?")
@@ -123,8 +124,21 @@ def drop(chosen: list[Entry]) -> None:
         raise Failed(f"being delivered just now, so not deleted: {', '.join(left[:3])}")
 
 
+def shorten_logs() -> None:
+    """Keep the end of each message's log. Every attempt adds a line for each recipient, which no limit counts."""
+    for log in SPOOL.glob("*.*/msglog/*"):
+        with suppress(OSError):
+            if log.stat().st_size > LOG_MAX_BYTES:
+                # In place: Exim may be appending to it, or remove it.
+                with log.open("r+b") as file:
+                    end = file.read()[-LOG_MAX_BYTES // 2 :]
+                    file.seek(0)
+                    file.truncate(file.write(end))
+
+
 def run() -> None:
     """Delete what is too old, and try what waits. Raises Failed if Exim cannot start."""
+    shorten_logs()
     found = entries()
     act(("-Mrm",), (each for each in found if time.time() - each.accepted_s > KEPT_DAYS * 86400))
     for queue in sorted({each.queue for each in found if each.state is MailState.WAITING}):
