@@ -78,7 +78,7 @@ def test_lengths_that_cannot_be_corrected_are_not_made_wrong(text: str) -> None:
 def test_texts_of_a_dump_change_as_the_database_would_read_them() -> None:
     rows = rb"""(1,'s:23:\"it''s\nhttp://old.example\";','it''s',0x27)"""
     dump = b"INSERT INTO `it's` VALUES " + rows + b";\n-- Dump completed\n"
-    (insert,) = Translation(edit=lambda _, text: relocated(text) or text).steps([dump])
+    (insert,) = Translation(edit=lambda _, text, _fits: relocated(text) or text).steps([dump])
     assert insert.text.endswith(rb"""(1,'s:28:"it\'s\nhttps://new.example.org";','it''s',0x27)""")
     assert DUMPS.texts
     assert list(DUMPS.texts([dump], "it's")) == [b's:23:"it\'s\nhttp://old.example";', b"it's"]
@@ -210,8 +210,29 @@ def test_what_cannot_be_moved_is_refused_before_anything_is_written(
 def test_feeds_keep_the_ids_of_their_posts(desk: Desk) -> None:
     origin = wordpress.Origin(("old.example",), ())
     rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), origin, "new.example")
-    assert rewriting("bk7_posts", b"http://old.example/?p=1") == b"http://old.example/?p=1"
-    assert rewriting("bk7_postmeta", b"http://old.example/?p=1") == b"https://new.example/?p=1"
+    assert rewriting("bk7_posts", b"http://old.example/?p=1", bool) == b"http://old.example/?p=1"
+    assert rewriting("bk7_postmeta", b"http://old.example/?p=1", bool) == b"https://new.example/?p=1"
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "VALUES (1,'äU','U'),\n(UNHEX('2c'),'ääU','ä),(ä U')",
+        "(`long`, `id`, `short`) VALUES ('U', 1, 'äU'), ('ää U', NULL, 'ääU')",
+    ],
+)
+def test_a_value_that_would_be_cut_off_keeps_the_old_address(desk: Desk, rows: str) -> None:
+    rewriting = wordpress.Rewriting(wordpress.old_site(desk.folder / "old"), wordpress.Origin(("a.b",), ()), "c.d")
+    table = "CREATE TABLE `t` (`id` decimal(9,2), `short` varchar(12), `long` text, KEY (`id`,`short` DESC));\n"
+    dump = f"{table}INSERT INTO `t` {rows};\n-- Dump completed\n".replace("U'", "http://a.b'")
+    _, insert = Translation(edit=rewriting).steps([dump.encode()])
+    assert ("'äähttp://a.b'" in insert.text.decode(), rewriting.changed, rewriting.left) == (True, {"t": 3}, {"t": 1})
+
+
+def test_binary_values_stay_but_private_properties_move() -> None:
+    assert relocated(b"%PDF-1.4 (http://old.example)") is None
+    assert relocated(b"\0\0\0\2\x11\x12http://old.example") is None
+    assert relocated(b'O:1:"A":1:{s:4:"\0A\0u";s:18:"http://old.example";}')
 
 
 def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:

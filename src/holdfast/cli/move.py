@@ -218,5 +218,5 @@ def _import(file: Path, site: OldSite, data: Data, rewriting: Rewriting, yes: bo
     bring(cluster, LAYER, replace(data, database=database), found, replace=True, yes=yes)
     say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
     if rewriting.left:
-        values = counted(rewriting.left.total(), "serialized value")
+        values = counted(rewriting.left.total(), "value")
         say(f"it stays in {values} that this would damage, in {listed(tuple(rewriting.left))}")

@@ -16,8 +16,10 @@ T = TypeVar("T")
 BATCH_BYTES = 2**20
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
-# Gets the name of a table and a text in one of its rows; returns the text to load.
-Edit: TypeAlias = Callable[[str, bytes], bytes]
+# Tells whether a column takes a text whole. Dumps switch strict mode off, so a longer one is cut without a word.
+Fits: TypeAlias = Callable[[bytes], bool]
+# Gets the name of a table, a text in one of its rows, and what fits there; returns the text to load.
+Edit: TypeAlias = Callable[[str, bytes, Fits], bytes]
 
 
 class DumpError(KnownError):

@@ -11,6 +11,8 @@ _SIZED = re.compile(rb'(?P<head>s:|C:\d+:"[\w\\]+":)(?P<size>\d{1,9})(?P<open>:[
 _CLOSE = {b':"': b'";', b":{": b"}"}
 _SERIALIZED = re.compile(rb'a:\d+:\{|[sOC]:\d+:"')
 _QUOTED_AGAIN = re.compile(rb's:\d+:(?:\\+"|&quot;)|s%3A\d+%3A%22')
+# Other formats have lengths and offsets, too.
+_BINARY = re.compile(rb"\A%PDF-|\x00")
 _DEEPEST = 20
 
 
@@ -61,7 +63,7 @@ class Relocation:
 
     def _unsized(self, text: bytes) -> bytes | None:
         new = self._plain(text)
-        return None if new != text and _QUOTED_AGAIN.search(text) else new
+        return None if new != text and (_QUOTED_AGAIN.search(text) or _BINARY.search(text)) else new
 
 
 def _address(host: bytes, found: re.Match[bytes]) -> bytes:

@@ -14,7 +14,7 @@ from holdfast.components.app.written import written_folders
 from holdfast.design.planning.first_file import FEWEST, LAB_VIP, Servers, lab_servers
 from holdfast.design.planning.software import MYSQL
 from holdfast.host import files
-from holdfast.model.dump import Dumps
+from holdfast.model.dump import Dumps, Fits
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import shown
 from holdfast.model.templates import render
@@ -215,10 +215,11 @@ class Rewriting:
         self._relocated, self._posts = Relocation(origin.hosts, host, origin.folders, LIVE), f"{site.prefix}posts"
         self.changed, self.left = Counter[str](), Counter[str]()
 
-    def __call__(self, table: str, text: bytes) -> bytes:
+    def __call__(self, table: str, text: bytes, fits: Fits) -> bytes:
         """Return a text as it is loaded."""
         new = text if table == self._posts and _GUID.fullmatch(text) else self._relocated(text)
         if new != text:
+            new = new if new and fits(new) else None
             (self.changed if new else self.left)[table] += 1
         return new or text
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 from holdfast.components.galera.dump_text import STRING, statements, texts_in, with_texts
-from holdfast.model.dump import Contents, DumpError, Edit, Statement
+from holdfast.model.dump import Contents, DumpError, Edit, Fits, Statement
 
 # Galera tells rows apart by their key, so a table without one gets this column. Nobody sees it who does not name it.
 ROW = "holdfast_row"
@@ -29,6 +29,9 @@ _LEADING = re.compile(
     rb"(?<!FOREIGN )\b(?:KEY|INDEX|UNIQUE)\b\s*(?:`[^`]*`\s*)?(?:USING \w+\s*)?\(\s*`([^`]+)`", re.IGNORECASE
 )
 _OWN_KEY = re.compile(rb"`([^`]+)`[^`,]*?\b(?:PRIMARY\s+KEY|UNIQUE)\b", re.IGNORECASE)
+_COLUMN = re.compile(rb"(?:^|,)\s*`([^`]+)`\s+(\w+)(?:\((\d+))?")
+_COLUMN_LIST = re.compile(rb"\s*\(([^)]+)\)")
+_TYPE_BYTES = {b"tinytext": 255, b"tinyblob": 255, b"text": 65535, b"blob": 65535}
 _KEYS = re.compile(rb"\b(?:DISABLE|ENABLE)\s+KEYS\b", re.IGNORECASE)
 
 # What a statement is said to be before one sees its first two words.
@@ -88,6 +91,11 @@ def rows_in(insert: bytes) -> int:
     return len(_BETWEEN_ROWS.findall(_STRING.sub(b"", insert))) + 1
 
 
+def _fits(kind: bytes, width: bytes, text: bytes) -> bool:
+    size = len(text.decode(errors="surrogateescape")) if kind.endswith(b"char") else len(text)
+    return size <= int(width or _TYPE_BYTES.get(kind, size))
+
+
 def texts(pieces: Iterable[bytes], table: str) -> Iterator[bytes]:
     """Yield the texts in the rows of a table. Raises DumpError."""
     for each in statements(pieces):
@@ -104,6 +112,7 @@ class Translation:
         self._database = ""
         self._without_key: set[str] = set()
         self._leading: dict[str, set[bytes]] = {}
+        self._columns: dict[str, dict[bytes, Fits]] = {}
         self._collations = Counter[str]()
         self._last = b""
 
@@ -135,7 +144,7 @@ class Translation:
             raise DumpError(f"{why}: make the dump with mysqldump or mariadb-dump")
         if found := _INSERT.match(text):
             self.contents.add(name_in(found), rows_in(text) if self._counts else 0)
-            return with_texts(text, partial(self._edit, name_in(found))) if self._edit else text
+            return self._edited(found, self._edit) if self._edit else text
         verb, what = words(text)
         if verb in ("USE", "CREATE", "DROP") and (verb == "USE" or what in ("DATABASE", "SCHEMA")):
             self._choose(statement)
@@ -153,6 +162,13 @@ class Translation:
             return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
         text = self._sorted(_DEFINER.sub(b"", text) if what in CODE else text)
         return self._table(verb, text) if what == "TABLE" else text
+
+    def _edited(self, insert: re.Match[bytes], edit: Edit) -> bytes:
+        table, listed = name_in(insert), _COLUMN_LIST.match(insert.string, insert.end())
+        known = self._columns.get(table, {})
+        names = [each.strip().strip(b"`") for each in listed[1].split(b",")] if listed else list(known)
+        fits = {place: known[name] for place, name in enumerate(names) if name in known}
+        return with_texts(insert.string, lambda text, place: edit(table, text, fits.get(place, lambda _: True)))
 
     def _choose(self, statement: Statement) -> None:
         found = _USE.search(_BESIDES.sub(b" ", statement.text))
@@ -189,7 +205,9 @@ class Translation:
         self.contents.add(name, 0)
         self._collations.update(map(_text, _TABLE_COLLATION.findall(_STRING.sub(b"", text))))
         head, text = text[: found.end()], _SETTINGS.sub(self._setting(name), text[found.end() :])
-        self._leading[name] = set()
+        self._leading[name], self._columns[name] = set(), {}
+        for column, kind, width in _COLUMN.findall(_STRING.sub(b"", text)):
+            self._columns[name].setdefault(column, partial(_fits, kind.lower(), width))
         text = self._key(name, text) + text
         return head + self._counter_key(name, text, b"KEY") + text
 

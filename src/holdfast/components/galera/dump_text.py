@@ -19,6 +19,7 @@ _CODE = (b"/*!", b"/*M!")
 _SIGN = 4
 # A text in a row, or a name, which may have a quote in it.
 _LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'", re.DOTALL)
+_ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
 _ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
 _SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")
 _ESCAPES = {b"\\": rb"\\", b"'": rb"\'", b"\0": rb"\0", b"\n": rb"\n", b"\r": rb"\r", b"\x1a": rb"\Z"}
@@ -63,11 +64,15 @@ def texts_in(insert: bytes) -> Iterator[bytes]:
     return (_unescaped(each[1]) for each in _LITERAL.finditer(insert) if each[1] is not None)
 
 
-def with_texts(insert: bytes, change: Callable[[bytes], bytes]) -> bytes:
-    """Return a statement with other texts. Those that do not change stay as they are written."""
+def with_texts(insert: bytes, change: Callable[[bytes, int], bytes]) -> bytes:
+    """Return a statement with other texts; ``change`` also gets each one's place in its row. The rest stays."""
+    column = done = 0
 
     def literal(found: re.Match[bytes]) -> bytes:
-        if not found[1] or (new := change(old := _unescaped(found[1]))) == old:
+        nonlocal column, done
+        *rows, between = _ROW.split(insert[done : found.start()])
+        column, done = (0 if rows else column) + between.count(b","), found.end()
+        if not found[1] or (new := change(old := _unescaped(found[1]), column)) == old:
             return found[0]
         return b"'" + _SPECIAL.sub(lambda sign: _ESCAPES[sign[0]], new) + b"'"
 
