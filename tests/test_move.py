@@ -3,13 +3,15 @@
 import gzip
 import re
 import shutil
+from dataclasses import asdict
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from clikit import Desk
 from holdfast.cli.common import open_design
-from holdfast.cli.import_ import is_closed
+from holdfast.cli.import_ import Present, is_closed
 from holdfast.components.app.spec import directory
 from holdfast.components.galera.dump_loading import DUMPS
 from holdfast.components.galera.dump_rules import Translation
@@ -17,6 +19,7 @@ from holdfast.model.errors import Exit
 from holdfast.model.parts import File
 from holdfast.moving import wordpress, wp_config
 from holdfast.moving.addresses import Relocation
+from holdfast.runner.sealing import Stamp
 from holdfast.runner.vault import Vault
 
 SITE = Path(__file__).parent / "data/agency/site"
@@ -240,3 +243,18 @@ def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
     tools = (".git/config", ".git/HEAD", "a/.GIT", "b/HEAD", ".vscode/tasks.json")
     site = wordpress.OldSite(Path(), (*kept, *tools), (), "", {})
     assert (site.code, site.tools) == (kept, (".git", ".vscode", "a/.GIT", "b/HEAD"))
+
+
+def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
+    desk.holdfast("move", "old", "old.sql.gz")
+    seen = [Present("", (), False), Present("database app has 12 tables", (), False)]
+    desk.monkeypatch.setattr("holdfast.cli.import_._look", AsyncMock(side_effect=seen))
+    assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
+
+
+def test_an_older_folder_imports_nothing(desk: Desk) -> None:
+    desk.holdfast("move", "old", "old.sql.gz")
+    desk.down.clear()
+    newer = {"a": {"stamp": asdict(Stamp(9, "mark", "noon", "ann", "apply"))}}
+    desk.monkeypatch.setattr("holdfast.runner.state.listings", AsyncMock(return_value=newer))
+    assert "holdfast join" in desk.holdfast("import", "old.sql.gz", "--replace", "-y")[2]

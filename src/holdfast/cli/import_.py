@@ -57,7 +57,7 @@ from holdfast.moving.uploads import (
     spread,
     upload_folders,
 )
-from holdfast.runner import authority
+from holdfast.runner import authority, state
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
@@ -169,6 +169,9 @@ def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files
     for each in there.words:
         say(f"{each}: they will be deleted")
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
+    # Nothing is locked while the question waits.
+    if not yes and len(asyncio.run(_look(cluster, data, files)).words) > len(there.words):
+        raise RunError(f"{layer} has got data meanwhile; nothing was changed. Run the same command to see which")
     with under_way(ALL_OR_NOTHING), recorded(cluster.file, COMMAND, design.digest) as run:
         if data and there.tables and design.spec.of_kind("backup"):
             _back_up_data(without_standby(cluster), data.database.layer)
@@ -304,6 +307,9 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
     """Return what would be replaced. Raises DumpError or RunError when the new does not fit beside it."""
     tables, folders, blocks = "", list[str](), False
     async with cluster.undisturbed(COMMAND) as fleet:
+        # An older folder may take a site for closed that a colleague has opened.
+        stamps = (each["stamp"] for each in (await state.listings(fleet)).values())
+        state.refuse_stale(stamps, cluster.vault.path.parent)
         if data:
             database = data.database
             await require_room(fleet, database, data.contents.size_bytes)
