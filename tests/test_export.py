@@ -1,7 +1,9 @@
 """An export is whole or not there, and `import` knows where its files belong."""
 
+import os
 import tarfile
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -35,3 +37,10 @@ def test_an_export_goes_back_into_each_of_its_folders(tmp_path: Path) -> None:
         assert ([each.name for each in every], found["web/uploads"].size) == (["b/c"], Size(1, 0))
     assert list(spread(archive("uploads/a", "uploads/gallery/b"), folders)) == ["web/uploads"]
     assert spread(archive("web/uploads/a", "elsewhere/b"), folders) == {}
+
+
+def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> None:
+    (tmp_path / "invoices").mkdir()
+    (tmp_path / "logo.png").touch()
+    with patch("os.scandir", side_effect=[os.scandir(tmp_path), PermissionError()]), pytest.raises(PermissionError):
+        spread(tmp_path, ("uploads",))

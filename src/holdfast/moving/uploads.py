@@ -209,8 +209,13 @@ def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 
+def refuse(error: OSError) -> None:
+    """For `os.walk`, which takes a folder that it cannot read for an empty one."""
+    raise error
+
+
 def _of_folder(path: Path, skip: Skip) -> Iterator[Upload]:
-    for place, folders, names in os.walk(path):
+    for place, folders, names in os.walk(path, onerror=refuse):
         folders.sort()
         for each in (Path(place, name) for name in sorted((*names, *folders))):
             if each.is_file() and not each.is_symlink():

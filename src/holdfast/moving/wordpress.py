@@ -21,6 +21,7 @@ from holdfast.model.templates import render
 from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
 from holdfast.moving.source import InputFile
+from holdfast.moving.uploads import refuse
 
 HEADING = "# Written by `holdfast move`."
 REHEARSAL = "# A rehearsal: WordPress's cron rests."
@@ -111,7 +112,7 @@ class Wishes:
 def old_site(folder: Path) -> OldSite:
     """Read a site's folder. Raises KnownError unless it is an ordinary WordPress site."""
     names, links = list[str](), list[str]()
-    for place, below, own in os.walk(folder, onerror=_raise):
+    for place, below, own in os.walk(folder, onerror=refuse):
         for path in (Path(place, each) for each in (*own, *below)):
             # A link could lead to any file of this computer, which the site would then serve.
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
@@ -129,10 +130,6 @@ def old_site(folder: Path) -> OldSite:
     if prefix is None or "DB_NAME" not in constants:
         raise KnownError(f"{folder / CONFIG} does not set DB_NAME and $table_prefix itself: {BY_HAND}")
     return OldSite(folder, tuple(sorted(names)), tuple(sorted(links)), prefix, constants)
-
-
-def _raise(error: OSError) -> None:
-    raise error
 
 
 def _text(path: Path) -> str:
