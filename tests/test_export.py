@@ -8,6 +8,8 @@ from unittest.mock import patch
 import pytest
 
 from clikit import Desk, a_shop
+from holdfast.components.galera.dump_loading import DUMP_COMMAND
+from holdfast.components.galera.service.facts import LARGE_PACKETS
 from holdfast.model.errors import Exit
 from holdfast.moving.uploads import Size, spread, uploads
 
@@ -44,3 +46,7 @@ def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> 
     (tmp_path / "logo.png").touch()
     with patch("os.scandir", side_effect=[os.scandir(tmp_path), PermissionError()]), pytest.raises(PermissionError):
         spread(tmp_path, ("uploads",))
+
+
+def test_mariadb_exports_rows_as_large_as_it_restores() -> None:
+    assert LARGE_PACKETS in DUMP_COMMAND[2].split()

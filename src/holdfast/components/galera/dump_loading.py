@@ -34,8 +34,10 @@ s/DEFINER=`[^`]*`@`[^`]*` ?//
 s/(utf8mb[34])_uca1400_ai_ci/\1_unicode_520_ci/g
 /SET sql_mode /{s/NO_AUTO_CREATE_USER,//;s/,?NO_AUTO_CREATE_USER//}
 """
+# By default it takes smaller rows than the server does.
 _DUMP = """set -o pipefail
-mariadb-dump --single-transaction --routines --events --hex-blob --skip-add-locks -- "$1" | LC_ALL=C sed -E "$0"
+mariadb-dump --single-transaction --routines --events --hex-blob --skip-add-locks --max-allowed-packet=1G -- "$1" |
+    LC_ALL=C sed -E "$0"
 """
 DUMP_COMMAND = ("bash", "-c", _DUMP, _PORTABLE)
 
