@@ -7,12 +7,15 @@ import sys
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from holdfast.components.app.service import sharing
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service.healing import INDEX, index_marked
+from holdfast.components.restic.service import restoring
+from holdfast.components.restic.service.settings import Application
 from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
@@ -244,3 +247,19 @@ def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
 
 def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:
     assert {each.folder for each in upload_folders(design, "app", "")} == {"uploads"}
+
+
+def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = spec(TEXT.replace("[uploads, keys]", "[web/uploads, web/pictures, new, keys]"))
+    folders = tuple(shared(made, made.layers["app"]).values())
+    paths = tuple(f"/var/lib/some-app/{each}" for each in ("web/uploads", "web/pictures", "pictures"))
+    monkeypatch.setattr(restoring, "restic", restic := Mock())
+    for name in ("pathlib.Path.mkdir", "holdfast.host.commands.run", f"{restoring.__name__}.lock_option"):
+        monkeypatch.setattr(name, Mock())
+    notes = restoring.restore_folders(
+        Mock(), Mock(id="1", paths=paths), Application(folders, "some-app", folders), False
+    )
+    assert [each.args[4:] for each in restic.call_args_list] == [
+        (f"1:{paths[each]}", "--quiet", "--target", folders[each], "--overwrite=never") for each in (0, 1)
+    ]
+    assert "lacks /srv/files/uploads/app+new" in notes[2]

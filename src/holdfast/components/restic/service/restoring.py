@@ -118,10 +118,11 @@ def restore(name: str, target: str, missing: bool) -> None:
             finish(name, f"the files of {name} are those of {utc(backup.begun)} already")
             return
         record(undo=undo | {name: time.time()}, unfinished=name)
-    for each in parts_of(name, found, own, until):
-        restore_folders(*each, missing)
+    notes = [note for each in parts_of(name, found, own, until) for note in restore_folders(*each, missing)]
     mark(name)
-    finish(name, f"the files of {name} are those of {utc(backup.begun)}, from {repository.place}")
+    finish(
+        name, "; ".join((f"the files of {name} are those of {utc(backup.begun)}, from {repository.place}", *notes))
+    )
 
 
 def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
@@ -152,15 +153,29 @@ def finish(name: str, what: str) -> None:
     print(what)
 
 
-def restore_folders(repository: Repository, backup: Snapshot, own: Application, missing: bool) -> None:
-    """Put the files of a backup in place; ``missing``: only those that are not there. Raises Failed."""
-    how = ("--overwrite=never",) if missing else ("--overwrite=always", "--delete")
-    state = Path("/var/lib", own.user)
+def before_sharing(folder: str, own: Application, paths: Iterable[str]) -> str:
+    """Return the path that a shared folder had as this host's own, or "". `model/folders.py` makes their names."""
+    name, state = PurePath(folder).name.partition("+")[2].replace("+", "/"), f"/var/lib/{own.user}/"
+    former = (each for each in paths if folder in own.shared and each.startswith(state) and each not in own.folders)
+    return next(
+        (each for each in former if PurePath(each).match(state + name if name else Path(folder).parent.name)), ""
+    )
+
+
+def restore_folders(repository: Repository, backup: Snapshot, own: Application, missing: bool) -> list[str]:
+    """Put the files of a backup in place, or only the ``missing`` ones; return what falls short. Raises Failed."""
+    state, notes = Path("/var/lib", own.user), list[str]()
     for folder in own.folders:
-        if folder not in backup.paths:
+        if not (source := folder if folder in backup.paths else before_sharing(folder, own, backup.paths)):
+            notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
+        how: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always", "--delete")
+        if source != folder:
+            # What this backup lacks may be the files of other hosts.
+            how = ("--overwrite=never",)
+            notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
         # Holes took no room when they were backed up, and must not fill the disk now.
-        what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{folder}")
+        what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
         if state.exists() and (owner := state.lstat()).st_uid:
             put_back(repository, what, Path(folder), how, owner)
             continue
@@ -173,6 +188,7 @@ def restore_folders(repository: Repository, backup: Snapshot, own: Application, 
         commands.run((*without_links(own), "chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_TIMEOUT_S)
     # Before any record says that they are back.
     flush(*map(Path, own.folders))
+    return notes
 
 
 def put_back(
