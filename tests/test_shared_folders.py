@@ -263,3 +263,10 @@ def test_a_backup_from_before_sharing_brings_missing_files_and_says_so(monkeypat
         (f"1:{paths[each]}", "--quiet", "--target", folders[each], "--overwrite=never") for each in (0, 1)
     ]
     assert "lacks /srv/files/uploads/app+new" in notes[2]
+
+
+def test_a_standby_site_puts_its_own_files_aside(tmp_path: Path) -> None:
+    (tmp_path / "own/a").mkdir(parents=True)
+    sharing.hand_over(tmp_path / "own", Mock(stat=Mock(side_effect=PermissionError)))
+    assert (tmp_path / "own.before-sharing/a").exists()
+    assert "is only in" in (tmp_path / "own.untold").read_text()

@@ -78,16 +78,28 @@ def merge(own: Path, shared: Path) -> None:
 def hand_over(own: Path, shared: Path) -> None:
     """Copy a folder's files into the shared one, and put it aside. After an interruption it goes on."""
     check(own, shared)
-    differing = [path.relative_to(own) for path in entries(own) if not bring(path, shared / path.relative_to(own))]
     names = (own.with_name(f"{own.name}.before-sharing{number or ''}") for number in count())
     aside = next(each for each in names if not os.path.lexists(each))
+    try:
+        shared.stat()
+    except PermissionError:
+        # A standby site's folder is closed, and its mirror would delete what was copied there.
+        note = f"{own} is shared now, but this site stands by: what this host had is only in {aside}."
+    else:
+        note = bring_all(own, shared, aside)
+    files.replace(note_file(own), f"{note}\n".encode(errors="replace"))
+    files.move(own, aside)
+
+
+def bring_all(own: Path, shared: Path, aside: Path) -> str:
+    """Copy a folder's files into the shared one; return the words for the operator."""
+    differing = [path.relative_to(own) for path in entries(own) if not bring(path, shared / path.relative_to(own))]
     note = f"{own} is shared now. What this host had is also in {aside}: delete that when all is well."
     if differing:
         note += f" Other hosts had different files under {len(differing)} of its names, such as {differing[0]}."
         note += " The newer ones are shared."
     files.flush(shared)
-    files.replace(note_file(own), f"{note}\n".encode(errors="replace"))
-    files.move(own, aside)
+    return note
 
 
 def bring(path: Path, target: Path) -> bool:
