@@ -212,3 +212,14 @@ def test_a_command_on_a_copy_steers_no_terminal(
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     print_lines(["\x1b[31mplugin\x1b]52;c;aWQ=\x07"])
     assert capsys.readouterr().out == "plugin]52;c;aWQ=\n"
+
+
+@pytest.mark.parametrize(
+    ("engine", "words"),
+    [
+        ("galera", "--system_versioning_alter_history=KEEP"),
+        ("galera, parameters: {innodb_ft_min_token_size: 2}", "--innodb_ft_min_token_size=2"),
+    ],
+)
+def test_the_server_of_a_copy_reads_statements_as_production_does(engine: str, words: str) -> None:
+    assert any(words in each.content for each in designs(engine)[1].parts[COPY] if isinstance(each, File))

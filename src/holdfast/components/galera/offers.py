@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from holdfast.components.galera.dialect import DIALECT
 from holdfast.components.galera.dump_loading import DUMP_COMMAND, DUMPS
 from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT
-from holdfast.components.galera.settings import parameters
+from holdfast.components.galera.settings import copy_options, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
 from holdfast.model.templates import program, render
@@ -47,6 +47,16 @@ def sql(options: GaleraOptions) -> SqlTerms:
 def _standalone(options: GaleraOptions) -> str:
     """Return the program of a server for a staging copy, with those parameters that change what a statement means."""
     given = {name: text.strip("'") for each in parameters(options) for name, text in each.items()}
-    meaning = ("sql_mode", "character_set_", "collation_", "lower_case_", "default_time_zone", "log_bin_trust_")
+    meaning = (
+        "sql_mode",
+        "character_set_",
+        "collation_",
+        "lower_case_",
+        "default_time_zone",
+        "log_bin_trust_",
+        "system_versioning_",
+    )
     chosen = [f"--{name}={text}" for name, text in given.items() if name.startswith(meaning)]
+    # Production's temporary folder is out of its reach.
+    chosen += [each for each in copy_options(options) if each not in chosen and "tmpdir=" not in each]
     return render(__package__, "standalone.sh.j2", parameters=chosen, force_key=given["innodb_force_primary_key"])

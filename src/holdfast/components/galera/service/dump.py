@@ -13,7 +13,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .catalog import base_of
 from .facts import COPIES, LARGE_PACKETS, Facts, facts_for_root
-from .restored_copy import temporary_copy
+from .restored_copy import sql, temporary_copy
 from .state import RecoveryTarget
 from .store import AS_SERVER, read_catalog
 
@@ -23,6 +23,9 @@ def dump(facts: Facts, target: RecoveryTarget, database: str) -> None:
     catalog, output = read_catalog(facts)[0], sys.stdout
     begin_dump(COPIES, base_of(catalog, target).data_bytes)
     with redirect_stdout(sys.stderr), temporary_copy(facts, "dump", target, catalog) as (socket, _):
+        # An import may have changed it, and new tables with another one cannot be joined with the old ones.
+        collation = sql(socket, f"USE `{database}`; SELECT @@collation_database")
+        print(f"ALTER DATABASE `{database}` COLLATE {collation};", file=output, flush=True)
         how = ("--no-defaults", f"--socket={socket}", LARGE_PACKETS, "--routines", "--skip-lock-tables", "--hex-blob")
         commands.output((*AS_SERVER, "mariadb-dump", *how, "--", database), DATA_TIMEOUT_S, stdout=output, cwd="/")
 
