@@ -219,6 +219,8 @@ def test_a_command_on_a_copy_steers_no_terminal(
     [
         ("galera", "--system_versioning_alter_history=KEEP"),
         ("galera, parameters: {innodb_ft_min_token_size: 2}", "--innodb_ft_min_token_size=2"),
+        ("postgres, parameters: {TimeZone: Europe/Berlin}", "timezone=Europe/Berlin"),
+        ("postgres, extensions: [pg_cron, pgaudit], parameters: {cron.database_name: app}", "libraries=pgaudit"),
     ],
 )
 def test_the_server_of_a_copy_reads_statements_as_production_does(engine: str, words: str) -> None:

@@ -57,9 +57,9 @@ SCRIPTS = ("check", "login", "rewind", "promoted")
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """A member offers ``sql``, needs the ``dcs``, and talks to its peers over replication and Patroni's API."""
-    names, sessions = names_of(spec, layer), max_connections(PostgresOptions.of(layer))
+    names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
-        offers=offers(names, sessions, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
+        offers=offers(names, options, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
         # First: a server does not start with an archive_command that is not there.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
         peers=(

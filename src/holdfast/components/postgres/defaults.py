@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.components.postgres.extensions import parameters_for
+from holdfast.components.postgres.extensions import CRON, PRELOAD, parameters_for
 from holdfast.components.postgres.parameter_checks import needs_restart, text_of
 from holdfast.components.postgres.spec import FOLLOWING_HOSTS, SHARED_BUFFERS, PostgresOptions
 from holdfast.model.parts import literal
@@ -137,6 +137,14 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
 def max_connections(options: PostgresOptions) -> int:
     """Return how many sessions a server takes at a time."""
     return int(_parameters(options, 0, "", None)["max_connections"])
+
+
+def for_staging(options: PostgresOptions) -> list[str]:
+    """Return the settings that a staging copy shares: those that a dump needs, or that change what a query means."""
+    names = ("timezone", "datestyle", "search_path", "default_text_search_config", "max_locks_per_transaction")
+    every = _parameters(options, 0, "", None)
+    libraries = ",".join(each for each in every.get(PRELOAD, "").split(",") if each.strip() != CRON)
+    return [f"{PRELOAD}={libraries}", *(f"{name}={every[name]}" for name in names if name in every)]
 
 
 def by_effect(shared: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:

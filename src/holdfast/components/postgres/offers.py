@@ -3,10 +3,11 @@
 from collections.abc import Mapping
 
 from holdfast.components.postgres.alerts import ALERTS
-from holdfast.components.postgres.defaults import FORMAT
+from holdfast.components.postgres.defaults import FORMAT, for_staging, max_connections
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
+from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.alert import at_two_sites
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
@@ -15,14 +16,14 @@ from holdfast.model.templates import program, render
 from holdfast.model.terms import Terms
 
 
-def offers(names: Names, max_sessions: int, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
+def offers(names: Names, options: PostgresOptions, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
     """Return all that a member offers. ``several``: the file has more than one database; ``sites``: two sites."""
-    terms = (_sql(names, max_sessions), _wal(names), _failover(names, several=several))
+    terms = (_sql(names, options), _wal(names), _failover(names, several=several))
     metrics = MetricsTerms(at_two_sites(ALERTS) if sites else ALERTS, to_all=True)
     return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
 
 
-def _sql(names: Names, max_sessions: int) -> SqlTerms:
+def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
     return SqlTerms(
         environment=environment,
         # Said when the database itself has just answered; Patroni's word outlives a dying database by half a second.
@@ -36,9 +37,11 @@ def _sql(names: Names, max_sessions: int) -> SqlTerms:
         relay=program(__package__, "relay"),
         dumps=DUMPS,
         dump_command=dump_command(names),
-        max_sessions=max_sessions,
+        max_sessions=max_connections(options),
         stand_in=stand_in,
-        standalone=render(__package__, "standalone.sh.j2", programs=names.programs, initdb=FORMAT),
+        standalone=render(
+            __package__, "standalone.sh.j2", programs=names.programs, initdb=FORMAT, settings=for_staging(options)
+        ),
         migrations=Migrations(program(__package__, "migrations"), f"postgresql-client-{names.version}"),
     )
 
