@@ -91,6 +91,12 @@ def test_a_postgres_database_gets_its_name_last_and_is_dropped_if_it_fails(
     assert not [each for each in sent if "RENAME" in each]
 
 
+def test_postgres_names_the_tables_of_extensions_that_stay_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    postgres_has(monkeypatch, [])
+    monkeypatch.setattr(postgres, "sql", lambda *words, **_: "cron.job" if postgres.LEFT_OUT in words else "")
+    assert "cron.job, they are only in the backup" in postgres.restore_database(COPY, LIVE, "app")
+
+
 def test_postgres_does_not_guess_the_database_of_a_table(monkeypatch: pytest.MonkeyPatch, sent: list[str]) -> None:
     postgres_has(monkeypatch, sent)
     assert postgres.only_one_with(COPY, "orders") == "app"

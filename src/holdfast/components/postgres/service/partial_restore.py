@@ -67,6 +67,13 @@ AND EXISTS (SELECT FROM pg_extension AS other WHERE extowner IN (SELECT oid FROM
     OR (other.oid, one.oid) IN (SELECT objid, refobjid FROM pg_depend WHERE classid = one.tableoid)))
 ORDER BY one.oid;
 """
+# The tables that may have rows of the user's, and that these options keep out of a dump.
+LEFT_OUT = """
+SELECT string_agg(format('%I.%I', nspname, relname), ', ' ORDER BY nspname, relname)
+FROM pg_class AS one JOIN pg_namespace AS place ON place.oid = relnamespace, string_to_array(:'options', ' ') AS given
+WHERE relkind = 'r' AND pg_relation_size(one.oid) > 0 AND ('--exclude-schema=' || nspname = ANY (given)
+    OR one.oid IN (SELECT unnest(extconfig) FROM pg_extension WHERE '--exclude-extension=' || extname = ANY (given)));
+"""
 
 
 def restore_database(copy: Path, production: Path, name: str) -> str:
@@ -86,12 +93,14 @@ def restore_database(copy: Path, production: Path, name: str) -> str:
         sql(production, "postgres", 'REVOKE ALL ON DATABASE :"loading" FROM PUBLIC', **names)
         # Only the superuser may create some extensions: now, before any code of the owner's is there.
         there_now = create_extensions(copy, production, name, owner)
+        left_out = sql(copy, name, LEFT_OUT, options=" ".join(there_now))
         load(production, LOADING, owner, [dump(copy, name, *there_now)])
         sql(production, "postgres", 'ALTER DATABASE :"loading" RENAME TO :"target"', **names)
     except Failed:
         sql(production, "postgres", 'DROP DATABASE :"loading"', **names)
         raise
-    return f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
+    back = f"database {name} is back" + (f" as {target}: the current one is unchanged" if target != name else "")
+    return back + (f"; if you added rows to {left_out}, they are only in the backup" if left_out else "")
 
 
 def create_extensions(copy: Path, production: Path, database: str, owner: str) -> list[str]:
