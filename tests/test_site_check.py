@@ -61,6 +61,11 @@ def test_what_only_looks_like_it_is_not(code: str) -> None:
     assert not list(refused({"a.php": f"<?php {code}"}))
 
 
+def test_a_later_question_about_another_function_hides_nothing() -> None:
+    assert list(refused({"a.php": "<?php mysql_connect(); function_exists('iconv');"}))
+    assert not list(refused({"a.php": "<?php mysql_connect(); function_exists('mysql_connect');"}))
+
+
 def test_a_site_may_bring_a_function_that_is_gone() -> None:
     own = "<?php if (!function_exists('each')) { function each(&$a) {} }"
     assert not list(refused({"a.php": "<?php each($a);", "b.php": own}))

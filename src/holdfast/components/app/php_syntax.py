@@ -85,14 +85,19 @@ def refused(scripts: Mapping[str, str]) -> Iterator[tuple[str, int, str, str]]:
             if at := next((each for each in every if _is_refused(text, each)), 0):
                 yield name, line_at(text, at), f"PHP {VERSION} refuses {rule.what}", rule.cure
         for pattern, cure in REMOVED.items():
-            found = re.search(pattern, text) and not _CAREFUL.search(text) and next(calls(text, pattern), None)
-            if found and not _is_defined(found[0], scripts):
+            found = next(calls(text, pattern), None)
+            if found and not _is_guarded(text, found) and not _is_defined(found[0], scripts):
                 yield name, line_at(text, found.start()), f"PHP {VERSION} has no {found[0]}()", cure
 
 
 def _is_refused(text: str, at: int) -> bool:
     # A brace is an index only behind a variable. That is asked first: telling code from text is slow.
     return (text[at] != "{" or bool(_VARIABLE.search(text[max(at - 40, 0) : at]))) and code_of(text)[at] != " "
+
+
+def _is_guarded(text: str, call: re.Match[str]) -> bool:
+    """A question further down guards a call only if it names the function."""
+    return bool(_CAREFUL.search(text, 0, call.start()) or re.search(f"['\"]{call[0]}['\"]", text))
 
 
 def _is_defined(function: str, scripts: Mapping[str, str]) -> bool:
