@@ -71,6 +71,12 @@ def test_a_site_may_bring_a_function_that_is_gone() -> None:
     assert not list(refused({"a.php": "<?php each($a);", "b.php": own}))
 
 
+def test_old_code_is_one_finding_for_each_thing_to_update() -> None:
+    folders = ("admin", "includes/a", "wp-admin", "wp-includes/a", "wp-content/plugins/a", "wp-content/plugins/b")
+    cures = [each.split(" → ")[1] for each in found({f"{each}/a.php": "<?php each($a);" for each in folders})]
+    assert cures == ["use foreach", "update WordPress", "update a, or use foreach", "update b, or use foreach"]
+
+
 def test_an_old_plugin_is_one_finding() -> None:
     files = {f"wp-content/plugins/old/{name}.php": "<?php\n$s{0};" for name in ("a", "b/c", "tests/d")}
     where = "site/wp-content/plugins/old/a.php:2"

@@ -23,6 +23,8 @@ _OLD_PATH = re.compile(
     r"/(?:home\d?/[\w.-]+/(?:[\w.-]+/)*?(?:public_html|htdocs|httpdocs|www|web|logs|tmp|domains)\b"
     r"|(?:var/www|srv/www|srv/htdocs|usr/www|www/htdocs|homepages|customers/\w/\w|mnt/web\d+)/\w)[\w./-]*"
 )
+# What is updated as a whole.
+_PART = re.compile(r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)")
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, what is wrong, and its cure.
 Fault = tuple[str, int, str, str]
@@ -51,13 +53,15 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
 
 
 def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
-    """Yield one finding for the same fault in one plugin or library: an old one has dozens."""
+    """Yield one finding for the same fault in one plugin, one library, or all the rest: old code has dozens."""
     groups: dict[tuple[str, ...], list[Fault]] = {}
     for fault in faults:
-        groups.setdefault((*fault[0].split("/")[:-1][:3], fault[2]), []).append(fault)
+        groups.setdefault((*_PART.findall(fault[0])[:1], fault[2]), []).append(fault)
     for (name, line, what, cure), *more in groups.values():
         plugin = re.match(r"(?:.*/)?wp-content/(?:plugins|themes)/([^/]+)/", name)
         remedy = f"update {plugin[1]}, or {cure}" if plugin and what.startswith("PHP") else cure
+        if what.startswith("PHP") and re.search(r"\bwp-(admin|includes)/", name):
+            remedy = "update WordPress"
         where = f"{posixpath.normpath(f'{source}/{name}')}:{line}"
         yield Finding(what + (f" (and in {len(more)} more)" if more else ""), where, remedy)
 
