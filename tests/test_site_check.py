@@ -107,6 +107,7 @@ def test_an_old_plugin_is_one_finding() -> None:
         ("old.sql.gz", "", "every release takes 'old.sql.gz'"),
         ("wp-content/plugins/backup/schema.sql", "", ""),
         ("wp-content/gallery/a.jpg", "", "add wp-content/gallery to files"),
+        ("doku.php", "", "add data to files"),
         ("up/uploads/a.jpg", "", ""),
         ("up/db.sqlite", "SQLite format 3\0", "would damage this SQLite database"),
         ("up/Thumbs.db", "", ""),

@@ -18,6 +18,7 @@ _PROGRAMS = {
     ),
     "sites/default/settings.php": ("sites/default/files",),
     "config/defines.inc.php": ("img", "upload", "download", "var"),
+    "doku.php": ("data",),
     "artisan": ("storage",),
     "app/ServiceProvider/DatabaseProvider.php": ("data",),
 }
