@@ -100,6 +100,8 @@ def test_an_old_plugin_is_one_finding() -> None:
         (".htaccess", "php_value upload_max_filesize 1G", "give the edge max_body_size: 1g"),
         (".htaccess", "<Files a.php>\nphp_value memory_limit 1G\n</Files>", ":2: memory_limit is ignored inside"),
         (".htaccess", "php_value session.save_path ../s", "session.save_path is ignored"),
+        (".htaccess", "php_value error_log /home/me/logs/php", "error_log is ignored"),
+        (".user.ini", ';error_log=a\nsession.save_path = "/var/cpanel/s"', ":2: this overrides the cluster's"),
         ("up/.htaccess", "RewriteCond %{HTTPS} off", "%{HTTPS} is always off"),
         ("a.php", "<?php session_start();", "add cache: {}"),
         ("a.php", "<?php mail($to);", "none gets out"),

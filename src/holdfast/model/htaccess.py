@@ -7,6 +7,8 @@ from dataclasses import dataclass
 HTTPS = re.compile(r"(?i)%\{HTTPS\}")
 # The cluster's business: sessions are in the cache, errors in the journal, and the unit confines the site.
 OURS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
+# A line that sets one of them, here or in a `.user.ini`. There PHP obeys it, and cPanel writes its own paths there.
+SETS_OURS = re.compile(rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, OURS))})[ \t=].*\n?")
 _SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
 # Sections that hold wherever PHP runs. What was written for PHP 5 has been dead for years.
 _WITH_PHP = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")

@@ -75,7 +75,7 @@ def _old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str
                 yield name, line_at(text, at), what.format(shown(found[0])), "build it from __DIR__"
     for name, text in rules.items():
         for line in htaccess.lines(text):
-            found_there = _OLD_PATH.search(line.text)
+            found_there = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
             if found_there and line.text[0] != ";" and line.text[found_there.start() - 1] in " \t'\"=:":
                 cure = f"the site is in {home(layer)}/current now; or remove the line"
                 yield name, line.number, what.format(shown(found_there[0])), cure
@@ -87,13 +87,15 @@ def _is_only_named(text: str, at: int) -> bool:
 
 
 def _disobeyed(spec: Spec, layer: Layer, name: str, text: str) -> Iterator[Fault]:
-    """Yield what a file tells PHP or Apache in vain."""
+    """Yield what a file tells PHP or Apache in vain, or to its harm."""
     limit = spec.entry.max_body_size
     is_written = any(name.startswith(f"{each}/") for each in AppOptions.of(layer).files)
     for line in htaccess.lines(text) if is_written else ():
         if htaccess.HTTPS.search(line.text):
             cure = "remove the rule: the edge sends everybody to HTTPS"
             yield name, line.number, "%{HTTPS} is always off in a folder under files", cure
+    for found in htaccess.SETS_OURS.finditer(text) if name.endswith(".user.ini") else ():
+        yield name, line_at(text, found.start()), f"this overrides the cluster's {found[1]}", "remove the line"
     for each in () if is_written else htaccess.settings(text):
         if each.name in htaccess.OURS:
             yield name, each.number, f"{each.name} is ignored: the cluster takes care of that", "remove the line"
