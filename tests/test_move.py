@@ -181,6 +181,14 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     assert doings(desk) == {"visitors", "cron"}
 
 
+def test_the_old_hosters_place_for_sessions_stays_behind(desk: Desk, tmp_path: Path) -> None:
+    (tmp_path / "old/.user.ini").write_text('session.save_path = "/var/cpanel/s"\nmemory_limit = 1G\n')
+    (tmp_path / "old/.htaccess").write_text("  php_value error_log /home/bakery/logs/php")
+    desk.holdfast("move", "old", "old.sql.gz")
+    assert (tmp_path / "site/.user.ini").read_text() == "\nmemory_limit = 1G\n"
+    assert (tmp_path / "site/.htaccess").read_text() == "\n"
+
+
 def test_cron_never_runs_on_the_data_of_a_rehearsal(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz", "10.1.0.1", "10.1.0.2", "10.1.0.3", "--vip", "10.1.0.9", "--rehearse")
     as_if_imported(desk)

@@ -17,6 +17,7 @@ from holdfast.host import files
 from holdfast.model.dump import Dumps, Fits
 from holdfast.model.errors import KnownError
 from holdfast.model.fields import shown
+from holdfast.model.htaccess import SETS_OURS
 from holdfast.model.templates import render
 from holdfast.moving import wp_config
 from holdfast.moving.addresses import Relocation
@@ -185,6 +186,7 @@ def _moved(site: OldSite, origin: Origin, name: str) -> str:
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
         new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
+        new = SETS_OURS.sub("\n", new)
     new = wp_config.rewritten(new) if name == CONFIG else new
     return new if new != old else ""
 
