@@ -56,6 +56,8 @@ _FLOOD_UNIT, _FLOOD_OUTPUT, _BALLAST = (
     "/run/holdfast-flood",
     "/var/lib/holdfast-ballast",
 )
+# A flood begins so far below its limit. Beside a drill's clients, a whole per cent can take longer than the drill.
+HEADROOM_PERCENT = 0.2
 _ADD_BALLAST = """
 set -eu
 length=$(df -B1 --output=used,avail /var/lib | awk -v to="$2" 'END { printf "%.0f", ($1 + $2) * to / 100 - $1 }')
@@ -101,7 +103,7 @@ def run_beside(host: str, unit: str, options: tuple[str, ...], argv: Argv, evide
     return Injection(host, (start,), (shell(_STOP_TRANSIENT, unit),), (evidence,))
 
 
-def fill_disk(host: str, percent: int, argv: Argv, sign: str, sentence: str, *after: Argv) -> Injection:
+def fill_disk(host: str, percent: float, argv: Argv, sign: str, sentence: str, *after: Argv) -> Injection:
     """Fill a host's disk to so many per cent, and run a program that wants the rest of it.
 
     The evidence is a ``sign`` in what that prints, told by a ``sentence``. ``after``: what healing runs last.

@@ -2,7 +2,7 @@
 
 from holdfast.components.gluster.build import SERVER
 from holdfast.components.gluster.spec import MAJORITY
-from holdfast.components.injections import fill_disk, keep_down, on_each_host
+from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, keep_down, on_each_host
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Hypervisor, Injection, Targets
 from holdfast.model.folders import mounted
@@ -27,7 +27,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     def flood(host: str) -> Injection:
         folder = f"{mounted(contexts[0].layer.name)}/.drill-{host}"
         upload, remove = shell(_UPLOAD, folder), ("rm", "--force", "--recursive", folder)
-        return fill_disk(host, UPLOADS_REFUSED_PERCENT - 1, upload, "No space left", "uploads are refused", remove)
+        percent = UPLOADS_REFUSED_PERCENT - HEADROOM_PERCENT
+        return fill_disk(host, percent, upload, "No space left", "uploads are refused", remove)
 
     return (
         Fault(

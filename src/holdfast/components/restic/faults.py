@@ -1,6 +1,6 @@
 """What only these repositories can suffer: a backup that is larger than the room that is left."""
 
-from holdfast.components.injections import fill_disk, on_each_host
+from holdfast.components.injections import HEADROOM_PERCENT, fill_disk, on_each_host
 from holdfast.components.restic.build import DATABASES, PROGRAM, endpoints
 from holdfast.model.component import Context
 from holdfast.model.fault import Fault, Injection
@@ -20,7 +20,8 @@ def faults(contexts: tuple[Context, ...]) -> tuple[Fault, ...]:
     def flood(host: str) -> Injection:
         # It never ends, so it never becomes a snapshot. The next prune removes what it has left.
         endless = (PROGRAM, "keep", places[host], "drill", "log", "drill", "--", "cat", "/dev/urandom")
-        return fill_disk(host, BACKUPS_REFUSED_PERCENT - 1, endless, "kept for databases", "the backup was cut off")
+        percent = BACKUPS_REFUSED_PERCENT - HEADROOM_PERCENT
+        return fill_disk(host, percent, endless, "kept for databases", "the backup was cut off")
 
     fault = Fault(
         "restic-flood",
