@@ -288,6 +288,12 @@ class DrillsEntry(Section):
         json_schema_extra={"default": "120s"},
         description="A drill removes its faults and stops if no order or database write succeeds for this long.",
     )
+    pages_per_second: int = Field(
+        default=10,
+        ge=3,
+        le=100,
+        description="The load of a drill on each application. Fewer measure gaps less exactly.",
+    )
 
 
 _DAY = "(Mon|Tue|Wed|Thu|Fri|Sat|Sun)"

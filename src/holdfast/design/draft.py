@@ -155,6 +155,7 @@ def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]
         ssh=_ssh(document.ssh),
         drills_allowed=document.drills.allowed,
         drills_stop_s=document.drills.stop_after,
+        drills_pages_per_s=document.drills.pages_per_second,
         patch_every=document.patch.every,
         wireguard=document.wireguard,
         time_servers=document.time_servers,

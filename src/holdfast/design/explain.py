@@ -79,7 +79,8 @@ def _sections(spec: Spec) -> Iterator[tuple[tuple[str, ...], type[BaseModel], di
         yield ("promises", "site"), SitePromisesEntry, _objectives(spec.site_promises)
     jump = {"jump": spec.ssh.jump} if spec.ssh.jump else {}
     yield ("ssh",), SshEntry, {"user": spec.ssh.user, "port": spec.ssh.port, "key": spec.ssh.key, **jump}
-    yield ("drills",), DrillsEntry, {"allowed": spec.drills_allowed, "stop_after": duration(spec.drills_stop_s)}
+    drills = {"allowed": spec.drills_allowed, "stop_after": duration(spec.drills_stop_s)}
+    yield ("drills",), DrillsEntry, drills | {"pages_per_second": spec.drills_pages_per_s}
     yield ("patch",), PatchEntry, {"every": spec.patch_every}
 
 

@@ -169,7 +169,7 @@ class _Drill:
         ]:
             if self.clock() - begun_s > READY_TIMEOUT_S:
                 why = f"clients are not served in time although nothing is broken ({', '.join(late)})"
-                raise DrillError(f"{why}: too slow for this load")
+                raise DrillError(f"{why}: too slow for this load. For heavy pages, lower drills.pages_per_second")
             await self._watch(POLL_S, "waiting until clients are served in time")
 
     # Inject

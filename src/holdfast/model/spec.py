@@ -270,6 +270,7 @@ class Spec:
     ssh: Ssh
     drills_allowed: bool = False
     drills_stop_s: float = 120.0
+    drills_pages_per_s: int = 10
     patch_every: str = ""
     wireguard: bool = False
     time_servers: tuple[str, ...] = ()

@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.design.design import Design
 from holdfast.drills.clients import bank, ledger, register
 from holdfast.drills.clients.bank import Bank
-from holdfast.drills.clients.base import Clock, Load, LoadError, LoadPace
+from holdfast.drills.clients.base import Clock, CustomerPace, Load, LoadError, LoadPace
 from holdfast.drills.clients.cache import CacheConnector, CacheLoad
 from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoints, sql_endpoints
@@ -54,7 +54,8 @@ class Loads:
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
             raise ValueError(f"{run!r} cannot name a run: it becomes part of keys; use letters, digits and -")
-        pace, self._tunnels, self._clock = LoadPace(), Tunnels(connect), clock
+        pace = LoadPace(CustomerPace(reads_per_s=design.spec.drills_pages_per_s))
+        self._tunnels, self._clock = Tunnels(connect), clock
         sql = None if shop_only else sql_endpoints(design)
         # Two sites have two caches that know nothing of each other.
         cache = None if shop_only or len(design.spec.by_site) > 1 else cache_endpoints(design)
