@@ -114,3 +114,12 @@ def test_logs_come_from_the_journals_without_a_layer_for_them(programs: LabClust
     assert [(each["host"], each["text"]) for each in lines] == [(host, f"Lost {word}") for host in programs.hosts]
     assert programs.data("logs", word[:-1])["lines"] == []
     assert "Listening on" in programs.holdfast("logs", "--app", ON_MARIADB, "listening").stdout
+
+
+def test_a_failed_start_shows_the_error_above_its_stack_trace(programs: LabCluster) -> None:
+    programs.edit("    writable: [/var/cache/redmine, /var/lib/redmine]\n", "")
+    try:
+        assert "Read-only file system" in programs.holdfast("apply", "-y", "--timeout", "25", expect=1).stderr
+    finally:
+        programs.file.write_text(programs.spec)
+        programs.holdfast("apply", "-y", timeout_s=600)
