@@ -161,7 +161,7 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     code, _, said = desk.holdfast(
         "move", "old", "old.sql.gz", "--mail", "smtp.example", "--mail-user", "we@b.example"
     )
-    assert (code, "sudo holdfast lab up" in said, ".htaccess:4" in said) == (Exit.OK, True, True), said
+    assert (code, "sudo holdfast lab up" in said, ".htaccess:7" in said) == (Exit.OK, True, True), said
     assert old.items() <= desk.files().items()
     assert {"key.txt", "uploads", "gallery"}.isdisjoint(each.name for each in site.rglob("*"))
     assert "include dirname(__DIR__, 1) . '/wp-content/a.php'" in (site / "wp-content/advanced-cache.php").read_text()
@@ -244,6 +244,33 @@ def test_binary_values_stay_but_private_properties_move() -> None:
     assert relocated(b"%PDF-1.4 (http://old.example)") is None
     assert relocated(b"\0\0\0\2\x11\x12http://old.example") is None
     assert relocated(b'O:1:"A":1:{s:4:"\0A\0u";s:18:"http://old.example";}')
+
+
+@pytest.mark.parametrize(
+    ("condition", "target", "stays"),
+    [
+        (r"!^www\.old\.example$ [NC]", "https://www.old.example%{REQUEST_URI}", False),
+        (r"!^www\.", "http://www.%{HTTP_HOST}/$1", False),
+        (r"!^www\.", r'"https\:\/\/www\.old\.example\/$1"', False),
+        (r"^flyer\.example$", "https://www.old.example/offers", True),
+        (r"!^www\.", "https://www.old.example.org/", True),
+    ],
+)
+def test_no_rule_leads_from_every_other_name_to_the_old_one(condition: str, target: str, stays: bool) -> None:
+    rule = [
+        "RewriteCond %{HTTPS} off [OR]",
+        f"RewriteCond %{{HTTP_HOST}} {condition}",
+        f"RewriteRule (.*) {target} [R]",
+    ]
+    text = "\r\n# why\r\n".join((*rule, "Options -Indexes"))
+    new = wordpress.without_canonical_redirect(text, ("www.old.example",)).splitlines()
+    assert [line for line in new if not line.startswith("#")] == [*rule * stays, "Options -Indexes"]
+
+
+def test_backups_of_the_old_site_are_not_published_again() -> None:
+    code, download = ("wp-config.php", "wp-content/plugins/backup/install.sql"), "wp-content/uploads/export.zip"
+    site = wordpress.OldSite(Path(), (*code, download, "site.zip", "old/dump.sql.gz"), (), "", {})
+    assert (site.code, site.backups) == (code, ("site.zip", "old/dump.sql.gz"))
 
 
 def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:

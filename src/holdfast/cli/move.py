@@ -185,6 +185,8 @@ def _copy(site: OldSite, origin: Origin, source: Path) -> None:
     say(f"{source}/ has the site's code, with new settings in {', '.join(changed)}")
     if site.links:
         say(f"left out, as links or special files: {listed(site.links)}")
+    if site.backups:
+        say(f"left out, as they look like backups; copy real downloads into {source}/: {listed(site.backups)}")
     if site.tools:
         say(f"left out, as git or an editor would run what they say: {listed(site.tools)}")
     if wordpress.OBJECT_CACHE in site.names:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path, PurePosixPath
 
+from holdfast.components.app.site_check import is_site_backup
 from holdfast.components.app.written import written_folders
 from holdfast.design.planning.first_file import FEWEST, LAB_VIP, Servers, lab_servers
 from holdfast.design.planning.software import MYSQL
@@ -35,6 +36,12 @@ _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 _SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
 # Git, editors and shells run what these say, on the operator's computer. With HEAD, any folder can be a repository.
 _TOOLS = re.compile(r"(?is)(.*?/)??(\.(devcontainer|envrc|git|github|hg|holdfast|idea|venv|vscode)(?=/|$)|HEAD$)")
+# A rule with its conditions, and comments between them. cPanel puts a backslash before most signs.
+_REDIRECT = re.compile(
+    r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"
+    r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
+)
+_OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
 # The site's folder on the old server. Its first word tells it from the path of a URL.
 _FOLDER = re.compile(
@@ -66,7 +73,13 @@ class OldSite:
         """The files that belong into a release. The object cache would look for a server of the old hoster's."""
         data = tuple(f"{each}/" for each in self.written)
         own = (name for name in self.names if not name.startswith(data) and name != OBJECT_CACHE)
-        return tuple(name for name in own if not _TOOLS.match(name))
+        return tuple(name for name in own if not _TOOLS.match(name) and not is_site_backup(name))
+
+    @property
+    def backups(self) -> tuple[str, ...]:
+        """The archives and dumps that lie among its code. They have its keys, and visitors could download them."""
+        data = tuple(f"{each}/" for each in self.written)
+        return tuple(name for name in self.names if is_site_backup(name) and not name.startswith(data))
 
     @property
     def tools(self) -> tuple[str, ...]:
@@ -186,9 +199,24 @@ def _moved(site: OldSite, origin: Origin, name: str) -> str:
     else:
         longest_first = sorted(origin.folders, key=len, reverse=True)
         new = re.sub(rf"(?:{'|'.join(map(re.escape, longest_first))})(?=/)", LIVE, old) if longest_first else old
-        new = SETS_OURS.sub("\n", new)
+        new = without_canonical_redirect(SETS_OURS.sub("\n", new), origin.hosts)
     new = wp_config.rewritten(new) if name == CONFIG else new
     return new if new != old else ""
+
+
+def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
+    """Comment out the rules of a `.htaccess` file that send all other names to one of ``hosts``, or to www.
+
+    They would lead away from a new address and from a staging copy. WordPress redirects to its own name anyway.
+    """
+    targets = {*hosts, "www.%{http_host}"}
+
+    def changed(rule: re.Match[str]) -> str:
+        if rule["host"].replace("\\", "").lower() not in targets or not _OTHER_NAMES.search(rule[0]):
+            return rule[0]
+        return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
+
+    return _REDIRECT.sub(changed, text)
 
 
 def is_copy(folder: Path) -> bool:
@@ -198,7 +226,7 @@ def is_copy(folder: Path) -> bool:
 
 def mentions(folder: Path, names: Iterable[str], host: str) -> Iterator[str]:
     """Yield the settings and files of themes that name an address, as FILE:LINE."""
-    sought = re.compile(re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."), re.IGNORECASE)
+    sought = re.compile(r"(?im)^(?!# ).*?" + re.escape(host.removeprefix("www.")).replace(r"\.", r"\\?\."))
     for name in names:
         if (_SETTINGS.fullmatch(name) or _THEME.fullmatch(name)) and (folder / name).is_file():
             text = _text(folder / name)

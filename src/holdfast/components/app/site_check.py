@@ -134,6 +134,11 @@ def _mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Faul
             yield (*place, "the site sends mail, such as password resets, and none gets out", cure)
 
 
+def is_site_backup(name: str) -> bool:
+    """Tell by its path in the document root whether a file looks like an archive of the site, or a dump."""
+    return bool(_ARCHIVE.fullmatch(name) or _DUMP.fullmatch(name))
+
+
 def _copies(layer: Layer, names: Iterable[str]) -> Iterator[Finding]:
     """Yield archives and dumps in the document root that look like copies of the site."""
     options = AppOptions.of(layer)

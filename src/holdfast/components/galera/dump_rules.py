@@ -131,7 +131,7 @@ class Translation:
             raise DumpError("the dump has no end: its last lines are missing. Make it again, or copy it again")
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{default_of(self.collation)}"}}'
-            what = f"the database takes this collation; new tables that name only a character set need {parameter}"
+            what = f"the database's collation (new tables that name only a character set get it with {parameter})"
             self.contents.note(what, self.collation)
         for table in sorted(self._without_key):
             self.contents.note(f"had no primary key and got one, the invisible column {ROW}", table)
