@@ -40,7 +40,7 @@ layers:
     command: python3 -m shop
     packages: [uvicorn, python3-starlette, python3-psycopg, python3-psycopg-c, python3-redis, python3-jinja2]
     workers: {{idle: {{command: sleep 86400}}}}
-  database: {{early_failover: true}}
+  database: {{early_failover: true, extensions: [vector]}}
   cache: {{}}
   backup: {{}}
 """
@@ -197,6 +197,11 @@ def test_the_first_site_is_in_charge_and_the_second_follows(database: Database) 
     assert_in_charge(database, "north", HEALTHY_WITHIN_S)
     assert working(cluster) == (hosts_at(cluster, "north") if SETUPS[database.engine].worker else [])
     assert SETUPS[database.engine].trace not in set_aside(database)
+
+
+@only("postgres", reason="the cluster file names no extensions for MariaDB")
+def test_a_site_that_came_later_has_the_extensions(database: Database) -> None:
+    assert database.sql("SELECT '[3,4]'::vector <-> '[0,0]'", "z") == "5"
 
 
 def test_planned_switches_lose_nothing_and_need_no_new_copy(database: Database, measured: Measured) -> None:

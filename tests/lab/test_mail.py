@@ -87,6 +87,7 @@ def test_a_hacked_site_has_neither_the_password_nor_a_way_around_the_limit(
 ) -> None:
     text = token_hex(8)
     assert "Permission denied" in as_site(agency, "cat /etc/exim4/service.password")
+    assert "not supported" in as_site(agency, f"/usr/sbin/sendmail --passwordeval=id {OWNER}")
     assert as_site(agency, f"echo Subject: {text} | /usr/sbin/sendmail victim{{0..200}}@example.org") == ""
     assert as_site(agency, f"echo Subject: wrong | /usr/sbin/sendmail {UNKNOWN}") == ""
     (held,), (refused,) = queued(agency, "held"), queued(agency, "refused")
@@ -99,3 +100,15 @@ def test_a_hacked_site_has_neither_the_password_nor_a_way_around_the_limit(
     rules = agency.inside("a", "nft", "list", "chain", "inet", "holdfast_outgoing", "of-app")
     (rule,) = (line for line in rules.splitlines() if "dport 25 counter" in line)
     assert "packets 0 " not in rule
+
+
+def test_alerts_use_the_same_account(agency: Agency, service: LabMailService) -> None:
+    agency.edit("  cache: {}\n", f"  cache: {{}}\n  metrics: {{alerts: [{{mail: {{to: [{OWNER}]}}}}]}}\n")
+    try:
+        agency.holdfast("apply", "-y", timeout_s=900)
+        agency.holdfast("alert", "test")
+        mail = service.wait_for("alerts reach you")
+        assert (mail.sender, mail.to) == (SENDER, [OWNER])
+    finally:
+        agency.file.write_text(agency.spec)
+        agency.holdfast("apply", "-y", timeout_s=900)

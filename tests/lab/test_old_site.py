@@ -3,6 +3,7 @@
 import json
 import secrets
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 
@@ -65,6 +66,24 @@ def test_files_that_hosts_had_for_themselves_are_shared_but_no_database(agency: 
     assert f"{own} is shared now" in done.stdout + done.stderr
     assert from_each(agency, f"{GALLERY}/{mark}.txt") == {"200"}
     agency.ready()
+
+
+def test_a_backup_from_before_a_folder_was_shared_brings_its_files_back(agency: Agency) -> None:
+    name = f"forms-{secrets.token_hex(4)}"
+    agency.edit("    files: [", f"    local: [{name}]\n    files: [{name}, ")
+    try:
+        agency.holdfast("apply", "-y", timeout_s=600)
+        agency.inside("a", RUN, ROOT, "sh", "-c", f"echo kept > {name}/entry.txt")
+        agency.holdfast("backup", "run", "-y", timeout_s=600)
+        moment = datetime.now(UTC).isoformat()
+        agency.edit(f"    local: [{name}]\n", "")
+        agency.holdfast("apply", "-y", timeout_s=600)
+        agency.inside("b", RUN, ROOT, "rm", f"{name}/entry.txt")
+        agency.holdfast("restore", "--layer", "app", "--to", moment, "-y", timeout_s=600)
+        seconds_until(lambda: from_each(agency, f"{name}/entry.txt") == {"200"}, 10)
+    finally:
+        agency.file.write_text(agency.spec)
+        agency.holdfast("apply", "-y", timeout_s=600)
 
 
 def test_check_finds_nothing_wrong_in_wordpress_itself(agency: Agency) -> None:

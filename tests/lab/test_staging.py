@@ -18,7 +18,7 @@ from selenium.webdriver.support.ui import WebDriverWait
 
 from holdfast.runner.vault import Vault
 from lab.agency import PASSWORD, VIP, Agency
-from lab.cluster import LabCluster
+from lab.cluster import ROOT, LabCluster
 from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
@@ -118,21 +118,37 @@ def try_the_copy(agency: Agency, secret: str) -> None:
     assert agency.holdfast("staging", "run", "--", "bash", "-c", TRY, "try", "5000", "5001", "5002").stdout == ""
 
 
+def update_by_command(agency: Agency, plugin: Path) -> None:
+    """A lab does not reach WordPress's directory of plugins, so a plugin of the copy answers in its place."""
+    run = ("staging", "run", "--", "sh", "-ec")
+    directory = (ROOT / "tests/data/agency/directory.php").read_text()
+    put = (
+        'mkdir wp-content/mu-plugins; cd wp-content/mu-plugins; printf %s "$0" > a.php; echo $1 | base64 -d > new.zip'
+    )
+    assert "cannot ask for updates" in agency.holdfast("staging", "update", expect=1).stdout
+    agency.holdfast(*run, put, directory, b64encode(plugin.read_bytes()).decode())
+    assert "2 -> 3" in agency.holdfast("staging", "update").stdout
+
+
+def packed(folder: Path, text: str) -> Path:
+    with zipfile.ZipFile(folder / "greeter.zip", "w") as archive:
+        archive.writestr("greeter/greeter.php", text)
+    return folder / "greeter.zip"
+
+
 def test_a_plugin_is_updated_on_staging_and_goes_live_with_one_command(
     agency: Agency, browser: webdriver.Chrome, measured: Measured, tmp_path: Path
 ) -> None:
     source = agency.folder / "site" / GREETER
     first = source.read_text().replace("ersion 2", "ersion 1").replace("Version: 2", "Version: 1")
     second = first.replace("ersion 1", "ersion 2").replace("Version: 1", "Version: 2")
-    with zipfile.ZipFile(tmp_path / "greeter.zip", "w") as packed:
-        packed.writestr("greeter/greeter.php", second)
     source.write_text(first)
     agency.holdfast("release", "-y", timeout_s=600)
     agency.holdfast("backup", "run", "-y", timeout_s=600)
     agency.holdfast("staging", "create", "--name", NAME, "-y", timeout_s=900)
     try:
         try_the_copy(agency, password(agency))
-        update_in_browser(browser, password(agency), tmp_path / "greeter.zip")
+        update_in_browser(browser, password(agency), packed(tmp_path, second))
         assert "version 2" in visit(agency, NAME, "/", password(agency))[1]
         assert live(agency) == {False}
         agency.holdfast("staging", "run", "--", "sh", "-c", "ln -s /etc/passwd link; mkfifo pipe; echo >.envrc")
@@ -148,6 +164,10 @@ def test_a_plugin_is_updated_on_staging_and_goes_live_with_one_command(
         assert agency.sql("SELECT option_value = 'A copy' FROM bk7_options WHERE option_name = 'blogname'") == "0"
         assert agency.ask("/wp-content/uploads/logo.txt").status == 200
         agency.healthy()
+
+        third = second.replace("ersion 2", "ersion 3").replace("Version: 2", "Version: 3")
+        update_by_command(agency, packed(tmp_path, third))
+        assert "version 3" in visit(agency, NAME, "/", password(agency))[1]
     finally:
         source.write_text(first)
     remove(agency)
