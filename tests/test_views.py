@@ -156,6 +156,13 @@ def test_plan_folds_new_members_names_effects_and_counts_interruptions_by_member
     )
 
 
+def test_the_plan_for_a_new_host_lists_only_what_it_overwrites() -> None:
+    parts = (("+", "file /etc/new"), ("~", "file /etc/hosts"), ("~", "step settle"), ("~", "unit store"))
+    plan = replace(PLAN, changes=tuple(change("store@a", *each) for each in parts), new_hosts=("a",))
+    body = "\n  + store  on a  1 file, 1 unit, 1 step\n  ~ store@a\n      ~ file /etc/hosts\n\n"
+    assert body in shown(plan_lines(plan, diffs=False))
+
+
 def test_diffs_stand_below_their_file_and_verbose_unfolds() -> None:
     page = shown(plan_lines(PLAN, diffs=True, verbose=True))
     below = "      ~ file /etc/store  [restart]  drift\n" + "".join(

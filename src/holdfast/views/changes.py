@@ -31,7 +31,7 @@ def plan_lines(plan: Plan, diffs: bool, verbose: bool = False) -> RenderableType
     lines += [BLANK] if lines else []
     if blocks:
         title = say((plan.cluster, "bold"), (f": plan for design {plan.digest[:12]}", "dim"))
-        lines += [title, BLANK, *_bodies(blocks, diffs, verbose), BLANK]
+        lines += [title, BLANK, *_bodies(blocks, plan.new_hosts, diffs, verbose), BLANK]
     if plan.moves:
         moves = (say(f"{number}. {clean(move)}", indent=2, hang=3) for number, move in enumerate(plan.moves, 1))
         lines += [say(("Hosts change in this order:", "bold")), *moves, say((_TWICE, "dim"), indent=2), BLANK]
@@ -66,17 +66,23 @@ def removal_lines(design: Design, without: frozenset[str]) -> RenderableType:
     )
 
 
-def _foldable(changes: Sequence[Change]) -> bool:
-    return len(changes) > _LISTED_MAX and all(each.action == "+" and not each.drift for each in changes)
+def _foldable(changes: Sequence[Change], on_new_host: bool) -> Sequence[Change]:
+    """Return those of a member that are only counted: mere additions; on a new host, its steps and units too."""
+    if on_new_host:
+        return [each for each in changes if each.action == "+" or each.key.startswith(("step:", "unit:"))]
+    is_new = len(changes) > _LISTED_MAX and all(each.action == "+" and not each.drift for each in changes)
+    return changes if is_new else ()
 
 
-def _bodies(blocks: Mapping[Member, Sequence[Change]], diffs: bool, verbose: bool) -> Iterable[Line]:
-    """Yield the changes of each member; mere additions are only counted, and come first."""
-    folded = {member: changes for member, changes in blocks.items() if not verbose and _foldable(changes)}
-    yield from columns(_folded(folded), indent=2)
+def _bodies(
+    blocks: Mapping[Member, Sequence[Change]], new_hosts: Sequence[str], diffs: bool, verbose: bool
+) -> Iterable[Line]:
+    """Yield the changes of each member; those that are only counted come first."""
+    folded = {member: () if verbose else _foldable(own, member.host in new_hosts) for member, own in blocks.items()}
+    yield from columns(_folded({member: own for member, own in folded.items() if own}), indent=2)
     for member, changes in blocks.items():
-        if member not in folded:
-            yield from _block(member, changes, diffs)
+        if rest := [each for each in changes if each not in folded[member]]:
+            yield from _block(member, rest, diffs)
 
 
 def _folded(blocks: Mapping[Member, Sequence[Change]]) -> Iterable[Sequence[Text]]:
