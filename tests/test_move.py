@@ -165,6 +165,7 @@ def test_a_move_writes_all_files_and_the_site_is_closed_until_its_import(desk: D
     assert old.items() <= desk.files().items()
     assert {"key.txt", "uploads", "gallery"}.isdisjoint(each.name for each in site.rglob("*"))
     assert "include dirname(__DIR__, 1) . '/wp-content/a.php'" in (site / "wp-content/advanced-cache.php").read_text()
+    assert (desk.folder / ".gitignore").read_text().split() == [".holdfast/", "mail.password"]
     assert "hoster" not in (site / "wp-config.php").read_text()
     # The real servers come next; the mail service is remembered, and the lab's address is not.
     code, _, said = desk.holdfast(

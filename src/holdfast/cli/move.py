@@ -154,6 +154,8 @@ def _write(file: Path, site: OldSite, origin: Origin, wishes: Wishes, again: boo
     if (text := stamped(wordpress.cluster_file(cluster_name(file), site, wishes), _STAMP)) != before:
         files.replace(file.resolve(), text)
         say(f"{file} is written")
+    if not (ignored := file.resolve().with_name(".gitignore")).exists():
+        files.replace(ignored, f"{FOLDER}/\n{PASSWORD_FILE}\n")
 
 
 def _former(file: Path) -> Wishes:

@@ -25,6 +25,7 @@ _OLD_PATH = re.compile(
 )
 # What is updated as a whole.
 _PART = re.compile(r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)")
+_NO_LOG_FILE = "remove the line: holdfast logs shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, what is wrong, and its cure.
 Fault = tuple[str, int, str, str]
@@ -72,7 +73,8 @@ def _old_paths(layer: Layer, scripts: Mapping[str, str], rules: Mapping[str, str
         for found in _OLD_PATH.finditer(text) if "vendor/" not in name else ():
             at = found.start()
             if text[at - 1] in "'\"" and code_of(text, True)[at] != " " and not _is_only_named(text, at):
-                yield name, line_at(text, at), what.format(shown(found[0])), "build it from __DIR__"
+                cure = _NO_LOG_FILE if found[0].endswith("log") else "build it from __DIR__"
+                yield name, line_at(text, at), what.format(shown(found[0])), cure
     for name, text in rules.items():
         for line in htaccess.lines(text):
             found_there = not htaccess.SETS_OURS.match(line.text) and _OLD_PATH.search(line.text)
