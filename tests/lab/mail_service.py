@@ -12,8 +12,8 @@ from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword
 
 from lab.listeners import self_signed
 
-# The password has every sign that means something to the relay.
-PORT, USER, PASSWORD, SENDER = 587, "agency@mail.example", 'pass:$word^\\"of-the-service', "web@agency.example"
+# The password has every sign that means something to the relay. A hyphen in the sender's domain has crashed it.
+PORT, USER, PASSWORD, SENDER = 587, "agency@mail.example", 'pass:$word^\\"of-the-service', "web@my-shop.example"
 # The service refuses this recipient for good.
 UNKNOWN = "nobody@bakery.example"
 
