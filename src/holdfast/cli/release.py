@@ -19,6 +19,7 @@ from holdfast.cli.common import (
     release_word,
     store,
 )
+from holdfast.cli.run import run_as
 from holdfast.cli.terminal import YesOption, complain, confirm, say, show, under_way
 from holdfast.design.design import make_design
 from holdfast.design.load import load, release_of
@@ -135,7 +136,16 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
             _go_back(cluster, layer, before)
             raise typer.Exit(Exit.ERROR) from None
     releases.drop_others()
+    _purge_cache(cluster, layer)
     say("released. Next: holdfast status")
+
+
+def _purge_cache(cluster: Cluster, layer: str) -> None:
+    design, component = cluster.design, cluster.design.serving(layer)
+    if words := design.components[component].releases.purge_cache(design.spec.layers[layer]):
+        say("the release is live; purging the page cache")
+        if asyncio.run(run_as(cluster, component, words)):
+            complain("some old pages may be left: delete the cache in the site's admin pages")
 
 
 async def _migration_stall(cluster: Cluster, layer: str) -> str:

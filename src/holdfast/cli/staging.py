@@ -29,8 +29,6 @@ from holdfast.cli.release import release_source
 from holdfast.cli.restore import refuse_unfinished, refuse_unreachable
 from holdfast.cli.run import run_as
 from holdfast.cli.terminal import Format, OutputOption, YesOption, confirm, emit, say, show, under_way
-from holdfast.components.app.spec import AppOptions
-from holdfast.components.app.written import PAGE_CACHE
 from holdfast.components.staging import tasks
 from holdfast.components.staging.build import obstacle, originals
 from holdfast.components.staging.names import Names
@@ -170,8 +168,6 @@ def staging_promote(
             asyncio.run(_take(cluster, site, staging, wanted, folder))
     release_source(file, site.name, yes, timeout_s)
     if wanted:
-        if any(each.endswith(PAGE_CACHE) for each in AppOptions.of(site).files):
-            say("The page cache still has pages of the former code: delete it in the site's admin pages")
         say(f"To go back: holdfast release rollback{release_word(spec, site.name)}")
 
 

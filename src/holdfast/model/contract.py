@@ -106,6 +106,7 @@ class Releases:
     - ``prepared``: how the application's data tell which releases they fit.
     - ``command``: how a command is run as a member itself would run it.
     - ``weaknesses``: those that the files of that directory show.
+    - ``purge_cache``: the command that deletes the pages that the former release has cached; () for none.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""
@@ -113,6 +114,7 @@ class Releases:
     prepared: Callable[[Context], Prepared | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
+    purge_cache: Callable[[Layer], tuple[str, ...]] = lambda _layer: ()
 
 
 @dataclass(frozen=True, slots=True)

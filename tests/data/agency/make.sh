@@ -19,6 +19,8 @@ cp --recursive --dereference root/usr/share/wordpress old
 cp --recursive site/. old
 mv old/htaccess old/.htaccess
 echo 'deny from all' > old/wp-content/uploads/woocommerce_uploads/.htaccess
+mkdir old/wp-content/cache
+echo old > old/wp-content/cache/page.html
 sync
 
 mariadb-install-db --no-defaults --user=root --datadir="$PWD/data" --skip-test-db > /dev/null

@@ -4,6 +4,7 @@ from holdfast.components.app.before_release import prepared
 from holdfast.components.app.build import build, command, declare
 from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
+from holdfast.components.app.php import purge_cache
 from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
 from holdfast.components.app.site_check import site_weaknesses
@@ -24,6 +25,13 @@ component = Component(
     probes=probes,
     membership=Membership(data=lambda context: (state(context.layer),)),
     rules=Rules(check=check, weaknesses=weaknesses, files=files, outage=outage),
-    releases=Releases(source=source, recipe=recipe, prepared=prepared, command=command, weaknesses=site_weaknesses),
+    releases=Releases(
+        source=source,
+        recipe=recipe,
+        prepared=prepared,
+        command=command,
+        weaknesses=site_weaknesses,
+        purge_cache=purge_cache,
+    ),
     drills=Drills(faults=faults),
 )

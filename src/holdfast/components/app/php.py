@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.environment import AUTHORITY, cache
 from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
+from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
@@ -109,6 +110,16 @@ def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:
         return ()
     steps = sorted({"/".join(way[: depth + 1]) for way in ways for depth in range(len(way))})
     return ("sh", "-c", _NO_LINKS, places(home(layer), source.digest)[0], *steps)
+
+
+def purge_cache(layer: Layer) -> tuple[str, ...]:
+    """Return the command that deletes the pages in WordPress's page cache; () without one.
+
+    Plugins also keep rules, scripts and fonts there, and an empty index.html against listings. Those stay.
+    """
+    folders = [f"{state(layer)}/{each}/" for each in AppOptions.of(layer).files if each.endswith(PAGE_CACHE)]
+    pages = ("-type", "f", "(", "-name", "*.html*", "-o", "-name", "*wp-cache-*", ")", "!", "-empty")
+    return ("find", *folders, "-ignore_readdir_race", *pages, "-delete") if folders else ()
 
 
 def _setting(layer: Layer, name: str, text: str) -> File:
