@@ -24,7 +24,6 @@ from holdfast.cli.terminal import YesOption, complain, confirm, say, show, under
 from holdfast.design.design import make_design
 from holdfast.design.load import load, release_of
 from holdfast.model.errors import Exit, UsageError
-from holdfast.model.parts import Effect
 from holdfast.model.spec import Source, Spec
 from holdfast.model.sql import SqlTerms
 from holdfast.runner import gate
@@ -117,7 +116,7 @@ def _roll(cluster: Cluster, layer: str, line: Line, keep: Callable[[], None], ye
         say("nothing to change: every host runs this release")
         return
     show(plan_lines(plan, diffs=False))
-    migrates = any(each.key.startswith("once:") for each in plan.changes)
+    migrates = any(each.migrates for each in plan.changes)
     if stall := migrates and asyncio.run(_migration_stall(cluster, layer)):
         say(stall)
     spec = cluster.design.spec
@@ -164,7 +163,7 @@ async def _migration_stall(cluster: Cluster, layer: str) -> str:
 def _refuse_more_than_release(cluster: Cluster, layer: str, plan: Plan) -> None:
     own = cluster.design.serving(layer)
     # What interrupts nobody may come along: a new worker needs its way through the firewall.
-    late = (change.member for change in plan.changes if change.effect >= Effect.RESTART)
+    late = (change.member for change in plan.changes if change.is_intrusive)
     others = sorted({member.name for member in late if member.component != own})
     if others:
         raise RunError(f"there are other changes to make first ({', '.join(others)}): holdfast apply")

@@ -38,7 +38,6 @@ from holdfast.design.transition import phases_of
 from holdfast.model.errors import UsageError
 from holdfast.model.fields import DOMAIN
 from holdfast.model.member import Member
-from holdfast.model.parts import Effect
 from holdfast.model.restore import LATEST
 from holdfast.model.spec import Layer, SiteOptions, Spec
 from holdfast.model.sql import SqlTerms
@@ -245,7 +244,7 @@ def _plan(cluster: Cluster) -> Plan:
         raise RunError("this folder knows no running cluster: holdfast apply, or holdfast join")
     plan, engines = asyncio.run(cluster.plan()), cluster.design.components
     require_all_hosts(plan, "nothing was changed")
-    late = {each.member for each in plan.changes if each.effect >= Effect.RESTART and each.action != "-"}
+    late = {each.member for each in plan.changes if each.is_intrusive and each.action != "-"}
     others = sorted(each.name for each in late if each.component in engines and engines[each.component].vital)
     # A mail relay may come or go with the copy. Any other move is the file's.
     if others or (plan.moves and _has_moves(cluster)):

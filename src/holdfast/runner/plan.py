@@ -40,6 +40,16 @@ class Change:
     diff: str = ""
     drift: bool = False
 
+    @property
+    def migrates(self) -> bool:
+        """Whether it is a command that runs once for all hosts, such as `before_release`."""
+        return self.key.startswith("once:")
+
+    @property
+    def is_intrusive(self) -> bool:
+        """Whether customers could notice it. A command that was given for something else must not make it."""
+        return self.effect >= Effect.RESTART or self.migrates
+
     def as_json(self) -> dict[str, Any]:
         """Return the change as plain data."""
         data = {name: getattr(self, name) for name in ("key", "action", "what", "diff", "drift")}
@@ -78,7 +88,7 @@ class Plan:
         Why a step is due is left out: servers that are just coming up say something else each second. So is what is
         run once for all hosts: an interrupted run of the same command may still be at it.
         """
-        left = (each for each in self.changes if not each.key.startswith("once:"))
+        left = (each for each in self.changes if not each.migrates)
         changes = [each.as_json() | ({"what": ""} if each.key.startswith("step:") else {}) for each in left]
         return sha256(json.dumps([*changes, *self.moves], sort_keys=True).encode()).hexdigest()
 

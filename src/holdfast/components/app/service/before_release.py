@@ -155,7 +155,7 @@ def run(settings: Settings, notes: Notes | File, release: str, folder: str, comm
         print(f"it gave way, so that nobody waits; it begins again in {pause_s} s", flush=True)
         time.sleep(pause_s)
     if code:
-        raise Failed(f"it failed: exit code {code}")
+        raise Failed(f"it failed: exit code {code}. What it has changed stays, and the next attempt starts it again")
     retried(lambda: notes.add(release), (Failed,), NOTE_TIMEOUT_S, interval_s=1)
 
 
