@@ -1,11 +1,16 @@
 """Releases change when they are put live, and not when somebody only looks, says no, or cannot begin."""
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from clikit import Desk, a_shop, released
 from holdfast.model.errors import Exit
+from holdfast.model.member import Member
+from holdfast.model.parts import Effect
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.plan import Change, Plan
 
 pytestmark = pytest.mark.slow
 
@@ -128,3 +133,9 @@ def test_what_was_never_live_is_taken_as_it_lies_there_now(
     made.paint("later")
     ended, _, said = made.holdfast("apply", "-y")
     assert (ended, "is not the live release" in said, made.line()) == (Exit.OK, True, (first,))
+
+
+def test_a_release_runs_no_migration_of_another_application(desk: Desk) -> None:
+    pending = Change(Member("wiki", "a"), "once:before release", "~", Effect.NONE, "migrate")
+    desk.monkeypatch.setattr(Cluster, "plan", AsyncMock(return_value=Plan("shop", "0" * 64, (pending,))))
+    assert "other changes to make first (wiki@a)" in desk.holdfast("release", "-y")[2]
