@@ -87,11 +87,17 @@ def test_units_and_commands_see_the_same_writable_folders() -> None:
         ("my-wiki", "postgresql", "is no folder of package"),
         ("my-wiki", "apt", "is no folder of package"),
         ("my-wiki]", "my-wiki, /var/cache/my-wiki/a]", "/var/cache/my-wiki/a is writable already"),
+        ("command: wiki", "php: /var/lib/nginx", "/var/lib/nginx is no folder of package"),
         ("package: my-wiki", "source: wiki", "this is for a package"),
     ],
 )
 def test_only_folders_of_the_package_become_writable(before: str, after: str, said: str) -> None:
     assert said in refused(TEXT.replace(before, after))
+
+
+def test_a_document_root_may_be_where_debian_links_a_package_together() -> None:
+    made = design(TEXT.replace("command: wiki", "php: /var/lib/my-wiki/public"))
+    assert 'DocumentRoot "/var/lib/my-wiki/public"' in file(made, "app@a", "/etc/app/apache.conf")
 
 
 def test_a_relay_runs_only_for_those_who_ask_and_they_may_reach_it() -> None:

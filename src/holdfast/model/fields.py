@@ -252,9 +252,8 @@ def sub_folder(value: str) -> str:
 
 def site_folder(value: str) -> str:
     """Return the directory of a site: one below that of its application, or where a package has it."""
-    if value.startswith("/usr/share/"):
-        return f"/usr/share/{sub_folder(value.removeprefix('/usr/share/'))}"
-    return sub_folder(value)
+    root = next((each for each in ("/usr/share/", "/var/lib/") if value.startswith(each)), "")
+    return root + sub_folder(value.removeprefix(root))
 
 
 def as_text(value: Any) -> Any:

@@ -39,11 +39,13 @@ def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
         return
     engines = tuple(each.engine for each in spec.layers.values() if each.kind != layer.kind)
     family = options.package.partition("-")[0]
-    for path in options.writable:
+    # Services own folders in /var/lib, so a document root there must be the package's, too.
+    root = [options.php] if options.package and options.php.startswith("/var/lib/") else []
+    for path, key in (dict.fromkeys(root, "php") | dict.fromkeys(options.writable, "writable")).items():
         name = next((path[len(each) + 1 :].partition("/")[0] for each in ROOTS if path.startswith(f"{each}/")), "")
         if not name.startswith(family) or name.startswith(engines) or _SYSTEM.fullmatch(name):
             hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
-            yield Problem(where, f"{path} is no folder of package {options.package} alone", hint)
+            yield Problem((*where[:2], key), f"{path} is no folder of package {options.package} alone", hint)
     # The application could turn the way to the inner one into a link, and root would mount it wherever that leads.
     in_site = [f"{options.php}/{each}" for each in options.files if options.php and each != "."]
     for outer, inner in permutations((*options.writable, *in_site), 2):
