@@ -268,6 +268,12 @@ def test_no_rule_leads_from_every_other_name_to_the_old_one(condition: str, targ
     assert [line for line in new if not line.startswith("#")] == [*rule * stays, "Options -Indexes"]
 
 
+@pytest.mark.parametrize("rule", ["RewriteCond %{HTTP_COOKIE} !logged_in\nRewriteRule ^", "RewriteRule ^paid/"])
+def test_a_rule_that_keeps_visitors_out_stays(rule: str) -> None:
+    text = f"RewriteCond %{{HTTP_HOST}} !^dev\n{rule} https://old.example/wp-login.php [R,L]\n"
+    assert wordpress.without_canonical_redirect(text, ("old.example",)) == text
+
+
 def test_backups_of_the_old_site_are_not_published_again() -> None:
     code, download = ("wp-config.php", "wp-content/plugins/backup/install.sql"), "wp-content/uploads/export.zip"
     site = wordpress.OldSite(Path(), (*code, download, "site.zip", "old/dump.sql.gz"), (), "", {})

@@ -42,6 +42,11 @@ _REDIRECT = re.compile(
     r"[ \t]*RewriteRule\s+\S+\s+\"?https?\\?:(?:\\?/){2}(?P<host>www\.%\{HTTP_HOST}|[\w.\\-]+).*"
 )
 _OTHER_NAMES = re.compile(r"(?im)^\s*RewriteCond\s+\"?%\{(HTTP_HOST|SERVER_NAME)}\"?\s+\"?!")
+# A rule that asks for more than name and scheme, or is for some paths only, may keep visitors out.
+_GUARD = re.compile(
+    r"(?im)^\s*(RewriteCond\s++\"?+(?!%\{(HTTP_HOST|HTTPS|HTTP:X-Forwarded-Proto|SERVER_NAME|SERVER_PORT)}"
+    r"|%\{REQUEST_URI}\s+!)|RewriteRule\s+\S*\w)"
+)
 _THEME = re.compile(r"wp-content/themes/.*\.(css|html|js|json|php)")
 # The site's folder on the old server. Its first word tells it from the path of a URL.
 _FOLDER = re.compile(
@@ -212,7 +217,8 @@ def without_canonical_redirect(text: str, hosts: Iterable[str]) -> str:
     targets = {*hosts, "www.%{http_host}"}
 
     def changed(rule: re.Match[str]) -> str:
-        if rule["host"].replace("\\", "").lower() not in targets or not _OTHER_NAMES.search(rule[0]):
+        leads_home = rule["host"].replace("\\", "").lower() in targets
+        if not leads_home or not _OTHER_NAMES.search(rule[0]) or _GUARD.search(rule[0]):
             return rule[0]
         return "".join(f"# {line}" for line in ("WordPress does this:\n", *rule[0].splitlines(keepends=True)))
 

@@ -13,7 +13,7 @@ from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.tree import Tree
 
 # At the top of a site, or with a name that says what they are. Those further down are downloads, or a plugin's.
-_COPY = r"(?i)([^/]*|(?!wp-content/plugins/|(.*/)?vendor/).*(backup|dump|export).*)\."
+_COPY = r"(?i)([^/]*|(?!wp-content/(plugins|themes)/|(.*/)?vendor/).*(backup|dump|export).*)\."
 _ARCHIVE = re.compile(_COPY + r"(7z|rar|tar|tgz|zip|tar\.\w+)")
 _DUMP = re.compile(_COPY + r"(dump|sql|wpress)(\.(bz2|gz|xz|zst))?")
 # Code that no visitor's request runs.
