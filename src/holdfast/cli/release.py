@@ -18,6 +18,7 @@ from holdfast.cli.common import (
     cluster_of,
     release_word,
     store,
+    without_standby,
 )
 from holdfast.cli.run import run_as
 from holdfast.cli.terminal import YesOption, complain, confirm, say, show, under_way
@@ -143,7 +144,7 @@ def _purge_cache(cluster: Cluster, layer: str) -> None:
     design, component = cluster.design, cluster.design.serving(layer)
     if words := design.components[component].releases.purge_cache(design.spec.layers[layer]):
         say("the release is live; purging the page cache")
-        if asyncio.run(run_as(cluster, component, words)):
+        if asyncio.run(run_as(without_standby(cluster), component, words)):
             complain("some old pages may be left: delete the cache in the site's admin pages")
 
 

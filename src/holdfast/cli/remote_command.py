@@ -21,7 +21,7 @@ async def as_application(cluster: Cluster, component: str) -> AsyncIterator[tupl
     Raises RunError when none answers.
     """
     reasons, make = [], cluster.design.components[component].releases.command
-    for member in cluster.design.of(component):
+    for member in (each for each in cluster.design.of(component) if each.host not in cluster.without):
         try:
             wire = await cluster.connect(member.host)
         except WireError as error:
