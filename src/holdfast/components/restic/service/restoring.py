@@ -40,9 +40,9 @@ def first(name: str, may_be_empty: bool = False) -> None:
     lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
     if lacking and (found := last_backup(name, may_be_empty)):
         mark(name, *lacking)
-        for repository, backup, part in parts_of(name, found, replace(own, folders=lacking), time.time()):
-            restore_folders(repository, backup, part, missing=False)
-        print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}")
+        parts = parts_of(name, found, replace(own, folders=lacking), time.time())
+        notes = [note for each in parts for note in restore_folders(*each, missing=False, was_empty=True)]
+        print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}", *notes, sep="; ")
     mark(name)
     start_upkeep()
 
@@ -162,8 +162,13 @@ def before_sharing(folder: str, own: Application, paths: Iterable[str]) -> str:
     )
 
 
-def restore_folders(repository: Repository, backup: Snapshot, own: Application, missing: bool) -> list[str]:
-    """Put the files of a backup in place, or only the ``missing`` ones; return what falls short. Raises Failed."""
+def restore_folders(
+    repository: Repository, backup: Snapshot, own: Application, missing: bool, was_empty: bool = False
+) -> list[str]:
+    """Put the files of a backup in place, or only the ``missing`` ones; return what falls short. Raises Failed.
+
+    ``was_empty``: what the folders have is from an interrupted restore, and may be half written.
+    """
     state, notes = Path("/var/lib", own.user), list[str]()
     for folder in own.folders:
         if not (source := folder if folder in backup.paths else before_sharing(folder, own, backup.paths)):
@@ -172,7 +177,7 @@ def restore_folders(repository: Repository, backup: Snapshot, own: Application, 
         how: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always", "--delete")
         if source != folder:
             # What this backup lacks may be the files of other hosts.
-            how = ("--overwrite=never",)
+            how = ("--overwrite=always" if was_empty else "--overwrite=never",)
             notes.append(f"but {source} was not shared then: only missing files that {backup.host} had are back")
         # Holes took no room when they were backed up, and must not fill the disk now.
         what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
