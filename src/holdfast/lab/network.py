@@ -81,7 +81,8 @@ def refuse_overlap(plan: LabPlan) -> None:
     for name, taken in overlaps(plan, json.loads(run(["ip", "-json", "-4", "address"]))):
         raise LabError(
             f"network {' or '.join(networks(plan))} of lab {plan.name} overlaps {taken} on {_owner(name)}: "
-            "give this cluster's hosts other addresses, or take that one down (there: holdfast lab down)"
+            "give this cluster's hosts other addresses, or take that one down (there: holdfast lab down; "
+            "make clean removes all labs)"
         )
 
 
