@@ -58,11 +58,13 @@ def _take_as_written(data: dict[str, Any], errors: Iterable[Any]) -> bool:
 def _cut(data: dict[str, Any], errors: Iterable[Any], stand_ins: Mapping[str, Any]) -> bool:
     """Take out what is faulty; return False when that is the whole."""
     places = [(existing(data, each["loc"]) or each["loc"][:1]) for each in errors]
+    # Before anything goes: a section may be faulty as a whole, and in a key too.
+    present = {*data, *stand_ins}
     # A list goes as a whole, however many of its items are faulty.
     for keys in dict.fromkeys(
         tuple(map(str, takewhile(lambda step: isinstance(step, str), each))) for each in places
     ):
-        if not keys or (keys[0] not in data and keys[0] not in stand_ins):
+        if not keys or keys[0] not in present:
             return False
         _remove(data, keys, stand_ins)
     return True

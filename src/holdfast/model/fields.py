@@ -256,6 +256,12 @@ def site_folder(value: str) -> str:
     return root + sub_folder(value.removeprefix(root))
 
 
+def _port_exists(server: str) -> str:
+    if not 1 <= int(server.partition(":")[2] or 1) <= 65535:
+        raise WordError(f"must have a port from 1 to 65535, not {shown(server)}")
+    return server
+
+
 def as_text(value: Any) -> Any:
     """Return true and false as the texts that programs expect; anything else as it is."""
     return str(value).lower() if isinstance(value, bool) else value
@@ -289,6 +295,11 @@ KeptFolders = Annotated[
 ]
 LocalFolders = Annotated[
     tuple[SubFolder, ...], Field(description="Those of `files` that are not shared: each host has its own.")
+]
+Server = Annotated[
+    str,
+    matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://"),
+    AfterValidator(_port_exists),
 ]
 SiteFolder = Annotated[str, AfterValidator(site_folder)]
 Command = Annotated[str, AfterValidator(short), AfterValidator(command)]

@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
-from holdfast.model.fields import Domain, Section, matching
+from holdfast.model.fields import Domain, Section, Server, matching
 from holdfast.model.parts import Secret
 from holdfast.model.terms import Terms
 
@@ -13,7 +13,6 @@ SMTP_PORT, SUBMISSION_PORT, IMPLICIT_TLS_PORT = 25, 587, 465
 ADDRESS = "[A-Za-z0-9][A-Za-z0-9._+=-]*@[A-Za-z0-9][A-Za-z0-9.-]*"
 
 MailAddress = Annotated[str, matching(ADDRESS, "a mail address such as web@example.org")]
-MailServer = Annotated[str, matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT")]
 MailMode = Annotated[
     Literal["send", "catch"],
     Field(description="What becomes of its mail. catch: it never leaves the host; `holdfast mail list` shows it."),
@@ -23,7 +22,7 @@ MailMode = Annotated[
 class MailService(Section):
     """The mail service that delivers for all applications, and for alerts."""
 
-    server: MailServer = Field(
+    server: Server = Field(
         examples=["smtp.example.org"], description="Its SMTP server: NAME for port 587, or NAME:PORT."
     )
     sender: MailAddress = Field(

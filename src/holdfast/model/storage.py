@@ -6,13 +6,12 @@ from typing import Annotated
 
 from pydantic import Field
 
-from holdfast.model.fields import Section, matching
+from holdfast.model.fields import Section, Server, matching
 from holdfast.model.retention import DEFAULT_RETENTION
 from holdfast.model.spec import Layer, Options, Spec
 
 Word = Annotated[str, matching("[!-~]+", "one word")]
 Bucket = Annotated[str, matching("[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", "the name of a bucket")]
-Server = Annotated[str, matching("[A-Za-z0-9][A-Za-z0-9.-]*(:[0-9]{1,5})?", "a name or NAME:PORT, without https://")]
 Days = Annotated[str, matching("[1-9][0-9]{0,3}d", "a number of days such as 14d")]
 TimeOfDay = Annotated[str, matching("([01][0-9]|2[0-3]):[0-5][0-9]", "a time of day such as 02:30")]
 Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the whole path of a directory")]

@@ -6,12 +6,12 @@ from typing import Annotated
 
 from pydantic import Field
 
-from holdfast.model.fields import Section, matching
+from holdfast.model.fields import Section, Server, matching
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Note, Topic
 from holdfast.model.parts import Secret
 from holdfast.model.spec import Finding, Layer, Problem, Spec
-from holdfast.model.storage import Days, Server, Word
+from holdfast.model.storage import Days, Word
 
 Mailbox = Annotated[str, matching(r"[^@\s,]+@[^@\s,]+", "a mail address such as ops@example.org")]
 
