@@ -35,6 +35,12 @@ def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
     assert "its data stays as it is" in move_in(agency)
 
 
+def test_imported_uploads_are_in_the_backups_at_once(agency: Agency) -> None:
+    agency.holdfast("run", "--", "rm", "wp-content/gallery/cake.txt")
+    agency.holdfast("restore", "--layer", "app", "--latest", "--missing", "-y")
+    seconds_until(lambda: agency.ask("/wp-content/gallery/cake.txt").text == "cake\n", 10)
+
+
 def test_a_plan_finds_what_only_the_database_refuses(agency: Agency, tmp_path: Path) -> None:
     text = gzip.decompress((agency.folder / "old.sql.gz").read_bytes())
     (tmp_path / "bad.sql").write_bytes(text.replace(b"`grp` int", b"`grp` nonsense"))

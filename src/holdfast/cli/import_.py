@@ -189,6 +189,10 @@ def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files
             _open(cluster, layer, yes)
         else:
             say(f"{layer} stays closed until its database is imported")
+    if files and design.spec.of_kind("backup"):
+        # The database's WAL or binlog is archived at once. Files would wait for up to an hour.
+        say("all has arrived, and is now backed up; if this stops, holdfast backup run does it")
+        _back_up_files(without_standby(open_cluster(cluster.file)), layer)
     say("done: everything was imported. Next: check the site")
 
 
