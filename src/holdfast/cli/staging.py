@@ -106,7 +106,7 @@ def staging_status(app: AppOption = "", file: FileOption = CLUSTER_FILE, output:
     listed = [{"name": each.name, "kind": each.kind, "left_out": each.left_out} for each in changes]
     head = f"https://{staging.domain}/ on {staging.host}, with the data of {made.astimezone():%Y-%m-%d %H:%M %Z}"
     stopped = [f"it is stopped: {listing.why}"] if listing.why else []
-    lines = (head, *stopped, *(change_lines(changes) or ["its code is unchanged"]))
+    lines = (head, *stopped, *(change_lines(changes) or ["its code has not changed since it was made or promoted"]))
     emit(output, data | {"stopped": listing.why, "changes": listed}, "\n".join(lines))
 
 
@@ -150,6 +150,8 @@ def staging_promote(
     source = spec.sources[site.name]
     folder = (file.resolve().parent / source.path).resolve()
     changes = promotion.changes(asyncio.run(_listing(cluster, site, staging)), paths or ())
+    if paths and not changes:
+        raise UsageError(f"nothing to promote in {', '.join(paths)}: see holdfast {_verb(spec, site, 'status')}")
     wanted = [each for each in changes if not each.left_out]
     show("\n".join(change_lines(changes) or ["the copy has no changes that are not promoted"]))
     recipe = recipe_of(file, spec, source)

@@ -18,7 +18,10 @@ SHOWN_HEADERS = ("Date", "From", "Reply-To", "To", "Cc", "Subject")
 
 def mail_lines(found: Sequence[tuple[str, QueuedMail]]) -> RenderableType:
     """Return every mail with its host, and why it is still there."""
-    return Page(tuple(line for each in found for line in _lines(*each)) or (say("no mail is queued"),))
+    return Page(
+        tuple(line for each in found for line in _lines(*each))
+        or (say("no mail is queued on the hosts that answered"),)
+    )
 
 
 def _lines(host: str, mail: QueuedMail) -> Iterator[Line]:
