@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from aiosmtpd.controller import Controller
-from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword
+from aiosmtpd.smtp import SMTP, AuthResult, Envelope, LoginPassword
 
 from lab.listeners import self_signed
 
@@ -22,6 +22,14 @@ class Taken(NamedTuple):
     sender: str
     to: list[str]
     message: Message
+
+
+class _Controller(Controller):
+    def factory(self) -> SMTP:
+        """Prompt for AUTH LOGIN as Postfix and Exchange do. Alertmanager knows no other prompts."""
+        session = SMTP(self.handler, **self.SMTP_kwargs)
+        session.AuthLoginUsernameChallenge, session.AuthLoginPasswordChallenge = "Username:", "Password:"
+        return session
 
 
 class LabMailService:
@@ -40,7 +48,7 @@ class LabMailService:
         if self._server is None:
             tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
             tls.load_cert_chain(*self.files)
-            self._server = Controller(
+            self._server = _Controller(
                 self,
                 hostname=self.address,
                 port=PORT,
