@@ -48,12 +48,44 @@ def fail(*_: object) -> None:
     raise Failed("the disk is full")
 
 
-@WITH_RESTIC
-def test_a_restore_can_be_undone_also_after_it_was_cut_off_and_given_twice_more(uploads: Path) -> None:
+def cut_off(target: str) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(restoring, "restore_folders", fail)
         with pytest.raises(Failed, match="full"):
-            restoring.restore("app", "latest", missing=False)
+            restoring.restore("app", target, missing=False)
+
+
+@WITH_RESTIC
+def test_uploads_since_a_restore_that_was_cut_off_are_saved(
+    uploads: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cut_off("latest")
+    (uploads / "since").write_text("3")
+    restoring.restore("app", "latest", missing=False)
+    assert read(uploads) == {"old": "1"}
+    restoring.restore("app", capsys.readouterr().out.split()[-1], missing=True)
+    assert read(uploads) == {"old": "1", "new": "2", "since": "3"}
+
+
+@WITH_RESTIC
+def test_an_undo_that_was_cut_off_is_completed_by_the_next(uploads: Path) -> None:
+    restoring.restore("app", "latest", missing=False)
+    cut_off(repository.UNDO)
+    restoring.restore("app", repository.UNDO, missing=False)
+    assert read(uploads) == {"new": "2"}
+
+
+@WITH_RESTIC
+def test_an_undo_does_not_return_to_a_restore_of_long_ago(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restoring, "REPEATED_WITHIN_S", 0)
+    for target in ("latest", "latest", repository.UNDO):
+        restoring.restore("app", target, missing=False)
+    assert read(uploads) == {"old": "1"}
+
+
+@WITH_RESTIC
+def test_a_restore_can_be_undone_also_after_it_was_cut_off_and_given_twice_more(uploads: Path) -> None:
+    cut_off("latest")
     write(uploads, old="")
     for _ in range(2):
         restoring.restore("app", "latest", missing=False)

@@ -249,7 +249,7 @@ def _back_up_files(cluster: Cluster, layer: str) -> None:
     steps = back_up(cluster.design, datetime.now(UTC), others, only_files=True).steps
     show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")
-    say(f"the present files are in the backups: holdfast restore --layer {layer} --to {moment}")
+    say(f"the present files are in the backups for two days: holdfast restore --layer {layer} --to {moment}")
 
 
 def read_dump(dump: Path, database: Database) -> Data:

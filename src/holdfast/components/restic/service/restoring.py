@@ -8,7 +8,7 @@ import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -17,7 +17,7 @@ from holdfast.host import commands
 from holdfast.host.errors import Failed
 from holdfast.host.files import flush
 from holdfast.host.waiting import polls
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, utc
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, utc
 
 from .backups import back_up, start_upkeep, without_links
 from .progress import ROOT, interrupted, mark, progress, record
@@ -27,6 +27,8 @@ from .settings import Application, Repository, settings
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
 # How long a new server waits for a silent repository: one on another new host is only just starting.
 SILENT_TIMEOUT_S = 20.0
+# For so long, a restore that is given again leaves the state that --undo returns to as it is.
+REPEATED_WITHIN_S = DAY_S
 # A line of restic's JSON about one file.
 Difference = dict[str, Any]
 
@@ -105,24 +107,39 @@ def restore(name: str, target: str, missing: bool) -> None:
     if target == UNDO and name not in undo:
         raise Failed(f"the files of {name} were never restored here")
     until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
-    answers = listings(settings().places)
-    found = newest_of(name, answers, until, undo=target == UNDO)
-    if found is None:
-        errors = "".join(f"; {each.error}" for each in answers if each.error)
-        raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
-    repository, backup = found
-    # What an interrupted restore has left is not worth returning to; nor is what is there already.
-    if progress().unfinished != name:
-        saved = save(name, repository, missing)
-        if saved and not differ(repository, saved, backup):
-            finish(name, f"the files of {name} are those of {utc(backup.begun)} already")
-            return
-        record(undo=undo | {name: time.time()}, unfinished=name)
+    repository, backup = found = backup_for(name, target, until)
+    # Also after an interrupted restore: the application has taken uploads since.
+    saved = save(name, repository, missing)
+    saved_at = time.time()
+    is_recent = saved_at - undo.get(name, 0) < REPEATED_WITHIN_S
+    is_resumed = progress().unfinished == name
+    if saved and not is_resumed and not differ(repository, saved, backup):
+        record(undo=undo if is_recent else undo | {name: saved_at})
+        finish(name, f"the files of {name} are those of {utc(backup.begun)} already")
+        return
+    # An undo that is given again must find the same backup. What an interrupted restore left is no state to undo to.
+    stays = target == UNDO or (is_resumed and is_recent)
+    record(undo=undo if stays else undo | {name: saved_at}, unfinished=name)
     notes = [note for each in parts_of(name, found, own, until) for note in restore_folders(*each, missing)]
+    if is_resumed and not missing:
+        moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
+        notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
     mark(name)
+    if target == UNDO:
+        record(undo=undo | {name: saved_at})
     finish(
         name, "; ".join((f"the files of {name} are those of {utc(backup.begun)}, from {repository.place}", *notes))
     )
+
+
+def backup_for(name: str, target: str, until: float) -> tuple[Repository, Snapshot]:
+    """Return the backup that a target means; a time may also mean what a restore has saved. Raises Failed."""
+    answers = listings(settings().places)
+    kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
+    if found := [each for undo in kinds if (each := newest_of(name, answers, until, undo))]:
+        return max(found, key=lambda pair: pair[1].begun)
+    errors = "".join(f"; {each.error}" for each in answers if each.error)
+    raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
 
 
 def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
