@@ -15,6 +15,7 @@ from holdfast.cli.import_ import Present, is_closed
 from holdfast.components.app.spec import directory
 from holdfast.components.galera.dump_loading import DUMPS
 from holdfast.components.galera.dump_rules import Translation
+from holdfast.components.galera.dump_text import with_texts
 from holdfast.model.errors import Exit
 from holdfast.model.parts import File
 from holdfast.moving import wordpress, wp_config
@@ -300,3 +301,8 @@ def test_an_older_folder_imports_nothing(desk: Desk) -> None:
     newer = {"a": {"stamp": asdict(Stamp(9, "mark", "noon", "ann", "apply"))}}
     desk.monkeypatch.setattr("holdfast.runner.state.listings", AsyncMock(return_value=newer))
     assert "holdfast join" in desk.holdfast("import", "old.sql.gz", "--replace", "-y")[2]
+
+
+def test_a_double_quoted_string_is_not_rewritten_into_code() -> None:
+    insert = rb"""INSERT INTO t VALUES ("a ' old \",(select 1),\" ' b", 'old')"""
+    assert with_texts(insert, lambda text, _: text.replace(b"old", b"new")) == insert.replace(b"'old'", b"'new'")

@@ -13,6 +13,7 @@ from lab.cluster import LabCluster, describe
 from lab.edges import seconds_until
 from lab.hosting import Orders, as_root, hosted, sql
 from lab.measurements import Measured
+from lab.room import disks_filled
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -99,6 +100,8 @@ def test_old_tables_are_named_and_converted_with_all_their_rows(site: LabCluster
 
     other = next(each for each in site.hosts if each != writer)
     assert "on the writer" in site.inside(other, "sh", "-c", f"{' '.join(tool('convert'))} 2>&1", check=False)
+    with disks_filled(site, 81, [writer]):
+        assert "not converted: the disk lacks" in site.inside(writer, *tool("convert"), check=False)
     site.inside(writer, *tool("convert"))
     site.inside(writer, *tool("convert", "--drop-old"))
     assert sql(site, "UPDATE notes SET body = 'x'; DELETE FROM visits WHERE at > 1000 ORDER BY at DESC") == ""

@@ -61,7 +61,7 @@ def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT)
 
 
 def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
-    """Say why a folder takes no staging copy of that size; "" if it does. Raises OSError."""
+    """Say why a folder takes no copy of that size; "" if it does. Raises OSError."""
     found = os.statvfs(_existing(folder))
     used = found.f_blocks - found.f_bfree
     room_bytes = ((used + found.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used) * found.f_frsize

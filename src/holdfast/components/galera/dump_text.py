@@ -17,8 +17,8 @@ _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 _CODE = (b"/*!", b"/*M!")
 # So much must be seen of what stops the search to know what it is.
 _SIGN = 4
-# A text in a row, or a name, which may have a quote in it.
-_LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'", re.DOTALL)
+# A text in a row; or a name or a double-quoted string, which may have a quote in it.
+_LITERAL = re.compile(_NAME + rb"|'([^'\\]*+(?:(?:\\.|'')[^'\\]*+)*)'|" + STRING, re.DOTALL)
 _ROW = re.compile(rb"(?:\)\s*,|\bVALUES?)\s*\(", re.IGNORECASE)
 _ESCAPED = re.compile(rb"\\.|''", re.DOTALL)
 _SPECIAL = re.compile(rb"[\\'\0\n\r\x1a]")

@@ -13,11 +13,12 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
 
+from holdfast.host import disks
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import patterns
-from .facts import USER, Facts, read_facts
+from .facts import DATA, USER, Facts, read_facts
 from .peers import state_of, states
 from .roles import WRITER
 from .session import Session, identifier, quoted
@@ -26,6 +27,8 @@ from .survey import unsafe_tables
 OLD, NEW = "holdfast_old_", "holdfast_new_"
 CONFINED = "holdfast_confined_"
 LONGEST_NAME = 64
+# The old table in its new form, the new table, and the binlog: on all members at once.
+COPIES = 3
 KEY = "`holdfast_row` bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 # Rows travel in pieces, so that a table may be larger than a write-set. An id of 0 stays.
 SETTINGS = "SET wsrep_trx_fragment_size = 16777216, wsrep_trx_fragment_unit = bytes, sql_mode = NO_AUTO_VALUE_ON_ZERO"
@@ -69,6 +72,9 @@ def begin(session: Session, database: str, table: str) -> None:
         DATA_TIMEOUT_S,
     ):
         raise Failed("its triggers or foreign keys would stay with the old table: drop them first")
+    (size_bytes,) = ask(session, "coalesce(sum(DATA_LENGTH + INDEX_LENGTH), 0)", "TABLES", database, table)
+    if why := disks.refuses_copy(DATA, COPIES * int(size_bytes)):
+        raise Failed(why)
     row = f"{quoted(database)}, {quoted(table)}, @@wsrep_node_name"
     session.query(f"REPLACE INTO holdfast.converting VALUES ({row})", DATA_TIMEOUT_S)  # noqa: S608
     # One statement: members refuse to rename a table of another engine, and no write may reach the altered one.
