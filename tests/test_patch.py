@@ -117,6 +117,46 @@ def test_a_turn_ends_when_the_host_counts_again() -> None:
     assert gate.against_ending(down("a", "b"), rollback) == ["sql@a: down"]
 
 
+def wiki(states: str) -> ClusterHealth:
+    pairs = zip("abc", states.split(), strict=True)
+    return ClusterHealth("a", [MemberHealth("app", host, True, state, application="wiki") for host, state in pairs])
+
+
+def begun(view: ClusterHealth) -> Turn:
+    return Turn(updates=(TLS,), excused=gate.excused(view, Turn()), ailing=view.ailing)
+
+
+@pytest.mark.parametrize("states", ["down down down", "unknown unknown unknown", "ok down ok", "degraded ok ok"])
+def test_an_application_that_was_sick_blocks_nothing(states: str) -> None:
+    turn = begun(view := wiki(states))
+    assert not gate.against_beginning(view, True) + gate.against_leaving(view) + gate.against_ending(view, turn)
+    assert gate.excused(view, turn, back=True) == turn.excused
+    assert gate.with_suspects(view.members, turn) == view.members
+
+
+def test_a_broken_worker_may_move() -> None:
+    assert not gate.against_ending(wiki("ok degraded ok"), begun(wiki("degraded ok ok")))
+
+
+@pytest.mark.parametrize("before", ["ok ok ok", "degraded ok ok", "ok down ok"])
+def test_only_the_operator_excuses_what_an_update_broke(before: str) -> None:
+    turn, view = replace(begun(wiki(before)), phase=Phase.FAILED), wiki("down ok ok")
+    assert "--despite wiki" in gate.against_ending(view, replace(turn, excused=gate.excused(view, turn)))[0]
+    assert not gate.against_ending(view, replace(turn, excused=gate.excused(view, turn, despite=["wiki"])))
+
+
+def test_harm_that_shows_late_keeps_that_update_from_the_next_host() -> None:
+    view = ClusterHealth("b", gate.with_suspects(wiki("down ok ok").members, begun(wiki("ok ok ok"))))
+    assert gate.against_beginning(view, True, versions=[TLS.pinned])
+    assert not gate.against_beginning(view, True, versions=[ZONES.pinned])
+
+
+def test_the_last_server_of_an_application_leaves_only_at_the_operators_word() -> None:
+    view = wiki("ok down down")
+    assert gate.against_beginning(view, False) == gate.against_leaving(view) != []
+    assert not gate.against_beginning(view, False, ["wiki"]) + gate.against_leaving(view, ["wiki"])
+
+
 def test_a_vulnerability_of_the_kernel_is_open_until_the_reboot() -> None:
     holes = {"linux": {"version": "6.12.1-amd64"}, "openssl": {"version": "1"}}
     assert list(still_open(holes, [Installed("openssl", "2", "libssl3t64", "2")], "6.12.1-amd64")) == ["linux"]

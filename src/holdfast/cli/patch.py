@@ -33,6 +33,7 @@ from holdfast.wire.base import Wire
 
 _PACKAGE = re.compile(r"[a-z0-9][a-z0-9+.-]+")
 _TIMEOUT_HELP = "Seconds a host may take to become healthy, and an installation may be silent."
+_DESPITE_HELP = "Go on whatever the health of this application, even if it goes down. May be repeated."
 _ALL_HOSTS = "nothing was changed: patching takes one host out of service, so all must be up"
 
 
@@ -47,6 +48,7 @@ def patch(
         bool, typer.Option("--rollback", help="Go back to the versions before the last run.")
     ] = False,
     check: Annotated[bool, typer.Option("--check", help="Show what would be done, and install nothing.")] = False,
+    despite: Annotated[list[str] | None, typer.Option("--despite", metavar="APP", help=_DESPITE_HELP)] = None,
     lists: ListsOption = None,
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
@@ -63,11 +65,16 @@ def patch(
     if wrong := [name for name in names if not _PACKAGE.fullmatch(name)]:
         raise UsageError(f"{wrong[0]!r} is not the name of a Debian package, such as openssl")
     cluster = _with_reboots(open_cluster(file))
+    ignored, applications = tuple(despite or ()), [layer.name for layer in cluster.design.spec.of_kind("app")]
+    if wrong := [name for name in ignored if name not in applications]:
+        raise UsageError(f"{file} has no application {wrong[0]}; it has {', '.join(applications) or 'none'}")
     known = Lists() if rollback else asyncio.run(newest_lists(file, lists))
     for name, why in known.why.items():
         since = f" since {known.of[name]:%Y-%m-%d}" if name in known.of else ""
         say(f"no data on exploited or remote vulnerabilities{since} ({why})")
-    order = Order(datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s)
+    order = Order(
+        datetime.now(UTC).isoformat(timespec="seconds"), back=rollback, timeout_s=timeout_s, despite=ignored
+    )
     steps = asyncio.run(_plan(cluster, order, names, everything, known))
     for step in steps:
         show(step_lines(step))
@@ -75,7 +82,8 @@ def patch(
         say("there is nothing to roll back" if rollback else "there is nothing to patch")
     elif not check:
         words = ("--rollback",) if rollback else ("--all",) if everything else names
-        perform(cluster, Operation(" ".join(("patch", *words)), steps), yes)
+        command = " ".join(("patch", *words, *(f"--despite {name}" for name in ignored)))
+        perform(cluster, Operation(command, steps), yes)
         say(f"{'rolled back' if rollback else 'patched'} {counted(len(steps), 'host')}. Next: holdfast status")
 
 

@@ -241,6 +241,7 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
         standby_roles=leading.standby_roles,
         switchover=leading.switchover(context, "") if leading.switchover and len(context.peers) > 1 else None,
         drain_host=engine.drain_host(context),
+        application=context.layer.name if engine.kind == "app" else "",
     )
 
 

@@ -213,7 +213,7 @@ class Neighbour:
     """A member on the same host, as somebody knows it who looks after it. ``vital``: customers depend on it.
 
     ``services``: those that it runs, unless it is part of the system. ``switchover``: None when nobody could take its
-    lead. For the rest, see `Leading` and `Component`.
+    lead. ``application``: the name of its layer, if it is one. For the rest, see `Leading` and `Component`.
     """
 
     member: Member
@@ -224,3 +224,4 @@ class Neighbour:
     standby_roles: tuple[str, ...]
     switchover: Task | None
     drain_host: Drain | None
+    application: str = ""

@@ -42,7 +42,7 @@ class Order:
     """What a host is asked to do: install ``pinned`` versions, choose its own (``scheduled``), or go ``back``.
 
     ``run``: the same on all hosts that are patched together. ``timeout_s``: how long a gate waits, and how long an
-    installation may be silent.
+    installation may be silent. ``despite``: applications whose health does not count.
     """
 
     run: str
@@ -50,6 +50,7 @@ class Order:
     scheduled: bool = False
     back: bool = False
     timeout_s: float = TIMEOUT_S
+    despite: tuple[str, ...] = ()
 
 
 class Phase(StrEnum):
@@ -68,6 +69,7 @@ class Turn:
 
     - ``back``: the ``updates`` are undone. ``rebooted``: they took a reboot.
     - ``excused``: members that were sick before, for which no gate waits.
+    - ``ailing``: applications that were sick somewhere. They may be degraded anywhere: a broken worker moves.
     - ``standbys``: by component, how many members its leader could rely on before.
     """
 
@@ -79,6 +81,7 @@ class Turn:
     rebooted: bool = False
     excused: tuple[str, ...] = ()
     standbys: Mapping[str, int] = field(default_factory=dict)
+    ailing: tuple[str, ...] = ()
 
     @property
     def unfinished(self) -> bool:

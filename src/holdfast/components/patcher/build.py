@@ -89,6 +89,7 @@ def _as_data(neighbour: Neighbour) -> dict[str, Any]:
     found = {
         "name": neighbour.member.component,
         "vital": neighbour.vital,
+        "application": neighbour.application,
         "services": neighbour.services,
         "roles": neighbour.roles,
         "standby_roles": neighbour.standby_roles,

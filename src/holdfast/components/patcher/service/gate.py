@@ -1,8 +1,8 @@
 """Whether a host may leave, and whether it is back. Pure: each function returns its objections, none for yes."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from holdfast.model.probes import State
 from holdfast.model.updates import Turn
@@ -10,7 +10,10 @@ from holdfast.model.updates import Turn
 
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """How a member is; see `Reading`. ``standby``: its leader can rely on it."""
+    """How a member is; see `Reading`. ``standby``: its leader can rely on it.
+
+    ``application``: its name, if it is one. ``suspects``: the versions since whose installation that has fallen sick.
+    """
 
     component: str
     host: str
@@ -21,6 +24,8 @@ class MemberHealth:
     standby: bool = False
     lasting: bool = False
     busy: Mapping[str, float] = field(default_factory=dict)
+    application: str = ""
+    suspects: Sequence[str] = ()
 
     @property
     def name(self) -> str:
@@ -30,7 +35,17 @@ class MemberHealth:
     @property
     def complaint(self) -> str:
         """Its name, and what is wrong with it."""
-        return f"{self.name}: {self.reason or self.state}"
+        way = f" (to go on regardless, add --despite {self.application} to holdfast patch)"
+        return f"{self.name}: {self.reason or self.state}{way if self.application else ''}"
+
+    @property
+    def works(self) -> bool:
+        """Whether it is known to serve."""
+        return self.state in (State.OK, State.DEGRADED)
+
+    def is_excused(self, turn: Turn) -> bool:
+        """Whether it is no worse than a turn allows."""
+        return self.name in turn.excused or (self.works and self.application in turn.ailing)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,34 +70,66 @@ class ClusterHealth:
         return [each for each in self.members if each.state != State.OK]
 
     @property
+    def ailing(self) -> tuple[str, ...]:
+        """The applications that are sick on some host."""
+        return tuple(sorted({each.application for each in self.sick if each.application}))
+
+    @property
     def standbys(self) -> Counter[str]:
         """By component, how many members its leader can rely on."""
         return Counter(each.component for each in self.members if each.standby)
 
 
-def against_beginning(view: ClusterHealth, scheduled: bool) -> list[str]:
-    """A turn begins only when all that customers depend on is healthy, and nobody else is at work."""
+def against_beginning(
+    view: ClusterHealth, scheduled: bool, despite: Collection[str] = (), versions: Collection[str] = ()
+) -> list[str]:
+    """A turn begins only when all that applications depend on is healthy, and nobody else is at work.
+
+    A sick application objects only if it has something to lose here: by the restart, or by the ``versions`` to come.
+    """
     return [
         *_absent(view),
         *(f"patching has stopped at {host}" for host in view.failed),
         *(["an operator is changing the cluster"] if scheduled and view.locked else []),
-        *(each.complaint for each in view.sick if each.vital),
+        *(each.complaint for each in view.sick if each.vital and not each.application),
+        *_last_server(view, despite),
+        *(
+            f"since the same update, {each.complaint}"
+            for each in _at_stake(view, despite)
+            if any(version in versions for version in each.suspects)
+        ),
     ]
 
 
-def against_leaving(view: ClusterHealth) -> list[str]:
+def against_leaving(view: ClusterHealth, despite: Collection[str] = ()) -> list[str]:
     """A host that may be broken itself can leave, unless it still does work that another host has stopped doing."""
-    working = [each for each in view.members if each.state in (State.OK, State.DEGRADED)]
     # What is unknown here may be the last one that works.
     own = [each for each in view.members if each.host == view.host and each.vital]
-    here = {each.component for each in own if each in working or each.state == State.UNKNOWN}
-    idle = (each for each in view.sick if each.host != view.host and each not in working)
-    return [*_absent(view), *(each.complaint for each in idle if each.component in here)]
+    here = {each.component for each in own if each.works or each.state == State.UNKNOWN}
+    idle = (each for each in view.sick if each.host != view.host and not each.works and not each.application)
+    return [
+        *_absent(view),
+        *(each.complaint for each in idle if each.component in here),
+        *_last_server(view, despite),
+    ]
+
+
+def _at_stake(view: ClusterHealth, despite: Collection[str]) -> list[MemberHealth]:
+    """Return the other hosts' members of the applications that work on this host."""
+    here = {each.application for each in view.members if each.host == view.host and each.works} - {"", *despite}
+    return [each for each in view.members if each.host != view.host and each.application in here]
+
+
+def _last_server(view: ClusterHealth, despite: Collection[str]) -> list[str]:
+    others = _at_stake(view, despite)
+    served = {each.application for each in others if each.works}
+    idle = (each for each in others if each.application not in served)
+    return [f"only {view.host} still serves {each.application}; {each.complaint}" for each in idle]
 
 
 def against_ending(view: ClusterHealth, turn: Turn) -> list[str]:
     """A turn ends when its host and all that customers depend on are as healthy as before, with as many standbys."""
-    sick = (each for each in view.sick if (each.vital or each.host == view.host) and each.name not in turn.excused)
+    sick = (each for each in view.sick if (each.vital or each.host == view.host) and not each.is_excused(turn))
     return [*view.silent, *(each.complaint for each in sick), *missing_standbys(view, turn.standbys)]
 
 
@@ -98,18 +145,30 @@ def running_jobs(view: ClusterHealth, waited_s: float) -> list[str]:
     return [f"{what} is running" for each in own for what, timeout_s in each.busy.items() if timeout_s > waited_s]
 
 
-def excused(view: ClusterHealth, last: Turn) -> tuple[str, ...]:
-    """Return the members whose sickness is not the fault of this host's updates."""
-    if last.unfinished:
-        return (
-            *last.excused,
-            *(each.name for each in view.sick if each.host != view.host and each.state == State.DOWN),
-        )
-    # In a rollback, what is down or hangs here is what has to come back.
-    gone = (State.DOWN, State.UNKNOWN)
-    return tuple(
-        each.name for each in view.sick if not (each.host == view.host and each.vital and each.state in gone)
+def excused(view: ClusterHealth, last: Turn, back: bool = False, despite: Collection[str] = ()) -> tuple[str, ...]:
+    """Return the members whose sickness is not the fault of this host's updates, or does not count."""
+
+    def blameless(each: MemberHealth) -> bool:
+        own = each.host == view.host
+        if last.unfinished:
+            return not own and each.state == State.DOWN
+        # In a rollback, what is down or hangs here is what has to come back.
+        if each.application:
+            return not each.works and (not (back and own) or each.name in last.excused)
+        return not (own and each.vital and each.state in (State.DOWN, State.UNKNOWN))
+
+    return (
+        *(last.excused if last.unfinished else ()),
+        *(each.name for each in view.sick if blameless(each)),
+        *(each.name for each in view.members if each.application in despite),
     )
+
+
+def with_suspects(members: Sequence[MemberHealth], last: Turn) -> list[MemberHealth]:
+    """Return a host's members with their ``suspects``: an update may do its harm after the turn has ended."""
+    versions = () if last.back else tuple(each.pinned for each in last.updates)
+    worse = [each for each in members if each.application and each.state != State.OK and not each.is_excused(last)]
+    return [replace(each, suspects=versions) if each in worse else each for each in members]
 
 
 def _absent(view: ClusterHealth) -> list[str]:

@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import zip_longest
 
 from holdfast.host import commands, files
@@ -25,6 +26,8 @@ from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
 STEADY_S = 5.0
+# An application that is sick for a moment, as while its workers move, must not be excused for a whole turn.
+RECOVERY_S = 20.0
 # No scheduled turn begins later than this: the quiet hours are over.
 WINDOW_S = 4 * 3600.0
 # systemd ends a service that does not stop in its own time; workers may have hours.
@@ -103,15 +106,27 @@ def _begin(facts: Facts, given: GivenOrder, last: Turn) -> Turn:
         _lock(facts, given.given_s)
     # Claim first, then look: of two hosts that begin at once, at least one sees the other.
     CLAIM.touch()
-    if order.back or last.unfinished:
-        view = _wait(facts, order.timeout_s, gate.against_leaving)
-    else:
-        view = _wait(facts, order.timeout_s, lambda now: gate.against_beginning(now, order.scheduled))
-    if order.scheduled and (again := view.rejected & {each.pinned for each in updates}):
+    versions = {each.pinned for each in updates}
+
+    def objections(now: ClusterHealth) -> list[str]:
+        if order.back or last.unfinished:
+            return gate.against_leaving(now, order.despite)
+        return gate.against_beginning(now, order.scheduled, order.despite, versions)
+
+    view = _wait(facts, order.timeout_s, objections)
+    if view.ailing and not (order.back or last.unfinished):
+        time.sleep(RECOVERY_S)
+        view = _wait(facts, order.timeout_s, objections)
+    if order.scheduled and (again := view.rejected & versions):
         raise Failed(f"{', '.join(sorted(again))} was rolled back, so only holdfast patch installs it again")
     base = last if order.back or last.unfinished else Turn(order.run, time.time())
     standbys = last.standbys if last.unfinished else dict(view.standbys)
-    turn = replace(base, updates=updates, back=order.back, excused=gate.excused(view, last), standbys=standbys)
+    ailing = last.ailing if last.unfinished else view.ailing
+    excused = gate.excused(view, last, order.back, order.despite)
+    turn = replace(base, updates=updates, back=order.back, excused=excused, standbys=standbys, ailing=ailing)
+    for each in view.sick:
+        if each.application and each.is_excused(turn):
+            say(f"going on although {each.name} is sick: {each.reason or each.state}")
     return _enter(turn, Phase.INSTALLING)
 
 
@@ -155,8 +170,9 @@ def _leave(facts: Facts, order: Order) -> None:
     """Move roles and customers to the other hosts."""
     begun_s = time.monotonic()
     view = _wait(facts, FOREVER, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
-    if gate.against_leaving(view):
-        view = _wait(facts, order.timeout_s, gate.against_leaving)
+    against_leaving = partial(gate.against_leaving, despite=order.despite)
+    if against_leaving(view):
+        view = _wait(facts, order.timeout_s, against_leaving)
     leading = {each.component for each in view.members if each.host == facts.host and each.leads}
     for member in facts.members:
         if member.switchover and member.name in leading:
@@ -166,7 +182,7 @@ def _leave(facts: Facts, order: Order) -> None:
             _wait(
                 facts,
                 order.timeout_s,
-                lambda now: gate.against_leaving(now) + gate.missing_standbys(now, view.standbys),
+                lambda now: against_leaving(now) + gate.missing_standbys(now, view.standbys),
             )
     for member in facts.members:
         if member.drain:
@@ -215,7 +231,7 @@ def _return(facts: Facts, order: Order, turn: Turn) -> None:
         wanted = [
             name
             for each in facts.members
-            if f"{each.name}@{facts.host}" not in turn.excused
+            if f"{each.name}@{facts.host}" not in turn.excused and each.application not in turn.ailing
             for name in each.services
         ]
         return [*(f"{name} does not run" for name in _idle(wanted)), *_sshd(facts), *gate.against_ending(view, turn)]

@@ -17,7 +17,7 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.updates import Phase
 
 from . import lock
-from .gate import ClusterHealth, MemberHealth
+from .gate import ClusterHealth, MemberHealth, with_suspects
 from .state import CLAIM, SETTINGS, Facts, last_turn
 
 T = TypeVar("T")
@@ -122,7 +122,7 @@ def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
 
 def _members(facts: Facts) -> list[MemberHealth]:
     found = readings(json.loads(Path(facts.probes).read_text()), stretch=True)
-    return [
+    members = [
         MemberHealth(
             component=member.name,
             host=facts.host,
@@ -133,7 +133,9 @@ def _members(facts: Facts) -> list[MemberHealth]:
             standby=reading.role in member.standby_roles,
             lasting=reading.lasting,
             busy=reading.busy,
+            application=member.application,
         )
         for member in facts.members
         for reading in [found.get(member.name, Reading(State.OK))]
     ]
+    return with_suspects(members, last_turn())

@@ -46,6 +46,7 @@ class LocalMember(NamedTuple):
     standby_roles: Sequence[str] = ()
     switchover: Switchover | None = None
     drain: Drain | None = None
+    application: str = ""
 
 
 @dataclass(frozen=True, slots=True)
