@@ -22,8 +22,8 @@ NEAREST = "SET enable_seqscan = off; SELECT id FROM embeddings ORDER BY place <-
 COMMAND_S = 600.0
 
 
-def sql(cluster: LabCluster, host: str, text: str, role: str = DATABASE) -> str:
-    psql = ("psql", "-XqAt", "-vON_ERROR_STOP=1", "-U", role, "-d", DATABASE)
+def sql(cluster: LabCluster, host: str, text: str, role: str = DATABASE, database: str = DATABASE) -> str:
+    psql = ("psql", "-XqAt", "-vON_ERROR_STOP=1", "-U", role, "-d", database)
     return cluster.inside(host, "runuser", "-u", "postgres", "--", *psql, stdin=text).strip()
 
 
@@ -76,3 +76,27 @@ def test_an_export_with_vectors_is_imported_again(programs: LabCluster, tmp_path
     programs.holdfast(*psql, "DELETE FROM embeddings")
     programs.holdfast("import", str(tmp_path / "out/database.sql.gz"), *app, "--replace", "-y", timeout_s=COMMAND_S)
     assert programs.holdfast(*psql, NEAREST).stdout.split() == ["42"]
+
+
+def test_settings_of_an_owner_do_not_reach_the_superuser(programs: LabCluster) -> None:
+    """In GBK the second name ends its own quotes, in the GRANT that the step makes for it."""
+    programs.ready()
+    leader = programs.leader("postgres")
+    decoy, trap = '"锟斤拷"', '"万乗u0022 TO app;ALTER ROLE app SUPERUSER;--"'
+    settings = ("client_encoding = GBK", "local_preload_libraries = nope", "transaction_timeout = 1")
+    # An owner can do this by itself with an extension of its own, such as pg_trgm.
+    plant = f"""SET client_encoding = UTF8; CREATE SCHEMA {decoy}; CREATE SCHEMA {trap};
+        ALTER EXTENSION vector ADD SCHEMA {trap};"""
+    undo = f"""ALTER DATABASE app RESET ALL; ALTER DATABASE app IS_TEMPLATE false;
+        SELECT rolsuper FROM pg_roles WHERE rolname = 'app'; ALTER ROLE app NOSUPERUSER;
+        \\connect app
+        SET client_encoding = UTF8; SELECT has_schema_privilege('app', '{trap}'::regnamespace::oid, 'USAGE');
+        ALTER EXTENSION vector DROP SCHEMA {trap}; DROP SCHEMA {decoy}, {trap};"""
+    sql(programs, leader, plant, "postgres")
+    try:
+        hostile = ("IS_TEMPLATE true", *(f"SET {each}" for each in settings))
+        sql(programs, leader, "".join(f"ALTER DATABASE app {each};" for each in hostile))
+        programs.holdfast("apply", "-y", timeout_s=COMMAND_S)
+    finally:
+        is_superuser, is_granted = sql(programs, leader, undo, "postgres", "postgres").split()
+    assert (is_superuser, is_granted) == ("f", "t")

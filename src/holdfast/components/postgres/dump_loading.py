@@ -16,6 +16,7 @@ from holdfast.components.postgres.dump_extensions import (
 )
 from holdfast.components.postgres.dump_rules import Translation, first_words, is_tried
 from holdfast.components.postgres.names import AS_POSTGRES, Names
+from holdfast.components.postgres.session import SAFE_SESSION
 from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Refusal, Rows, Statement, Talk, batched
 
 # No limit of the server for forgotten sessions holds for one that is at work.
@@ -83,7 +84,8 @@ def blocks() -> Talk[bool]:
 def dump_command(names: Names) -> tuple[str, ...]:
     """Return what prints a database as plain SQL, without owners and rights."""
     without = ("--no-owner", "--no-privileges", "--no-tablespaces", f"--exclude-schema={_NOTES}")
-    return (*AS_POSTGRES, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *without)
+    pinned = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}")
+    return (*pinned, f"{names.programs}/pg_dump", f"--port={names.port}", "--encoding=UTF8", *without)
 
 
 def load(pieces: Iterable[bytes], _database: str, replace: bool) -> Talk[Talk[tuple[str, ...]]]:

@@ -11,6 +11,7 @@ from holdfast.components.injections import (
     swap_file,
 )
 from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
+from holdfast.components.postgres.session import SAFE_SESSION
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone
@@ -18,7 +19,7 @@ from holdfast.model.probes import Output
 from holdfast.model.quoting import python, shell
 
 # In a database that others own, nothing of theirs may be called in the place of PostgreSQL's own functions.
-_SQL = (*AS_POSTGRES, "env", "PGOPTIONS=-c search_path=", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
+_SQL = (*AS_POSTGRES, "env", f"PGOPTIONS={SAFE_SESSION}", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1")
 _HOG_UNIT = "holdfast-drill-sessions.service"
 _SAFE = "writes are back within the promised time, and nothing acknowledged is lost"
 _UNTOUCHED = "writes go on: the leader is not concerned"

@@ -17,14 +17,16 @@ from holdfast.host.waiting import retried
 
 from .clean_schema import in_clean_schema
 from .facts import Facts, read_facts
+from .pinned import SAFE_SESSION
 from .roles import SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S, name
-from .sessions import SAFE_SESSION, SUPERUSER, psql
+from .sessions import CONNECTABLE, NO_TEMPLATE, SUPERUSER, psql
 
 CHANGE_TIMEOUT_S = 300.0
-SERVER = """SELECT json_build_object('replica', pg_is_in_recovery(),
+REMEDY = "If its application is in the way, stop that and end its sessions, then apply again"
+SERVER = f"""SELECT json_build_object('replica', pg_is_in_recovery(),
     'restarts', (SELECT pending_restart FROM pg_settings WHERE name = 'shared_preload_libraries'),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database
-        WHERE datallowconn AND NOT datistemplate));"""
+        WHERE {CONNECTABLE} AND {NO_TEMPLATE}));"""  # noqa: S608
 # What an owner needs to use an extension of the superuser's, and to dump its settings. Writing those is safe only
 # where no code reads them as the superuser, so it is allowed for PostGIS alone.
 DATABASE = """
@@ -96,11 +98,11 @@ def sql(facts: Facts, database: str, text: str, **values: str) -> str:
 def make(facts: Facts, database: str, change: Change) -> None:
     """Make a change. Raises Failed."""
     # Extensions go into public unless they name a schema. While a change waits for a lock, it holds up others.
-    env = {"PGDATABASE": database, "PGOPTIONS": "-c search_path=public -c role=none -c lock_timeout=10s"}
+    env = {"PGDATABASE": database, "PGOPTIONS": f"{SAFE_SESSION} -c search_path=public -c lock_timeout=10s"}
     try:
         psql(facts.programs, ("-p", str(facts.port), "-U", change.role), change.text, CHANGE_TIMEOUT_S, env)
     except Failed as error:
-        raise Failed(f"cannot {change.what} in database {database}: {error}") from None
+        raise Failed(f"cannot {change.what} in database {database}: {error}. {REMEDY}") from None
 
 
 def numbers(version: str) -> list[int]:
@@ -137,7 +139,11 @@ def changes(facts: Facts, server: Server, every: Sequence[Wanted]) -> Iterator[t
         if database not in server.owners:
             raise Failed(f"there is no database {database}")
         owner = server.owners[database]
-        found = records.parse(dict[str, Found], sql(facts, database, DATABASE, owner=owner))
+        try:
+            found = records.parse(dict[str, Found], sql(facts, database, DATABASE, owner=owner))
+        except Failed as error:
+            kind = TimedOut if isinstance(error, TimedOut) else Failed
+            raise kind(f"cannot read the extensions of database {database}: {error}. {REMEDY}") from None
         for wanted in (each for each in every if database in each.databases):
             if wanted.name not in found:
                 raise Failed(f"the package of {wanted.name} is not installed")

@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
 
 from .dropped_tables import LOADING
-from .sessions import PSQL_OPTIONS, binaries, connection, databases, environment_of, owner_of, sql, tool
+from .sessions import PSQL_OPTIONS, SUPERUSER, binaries, connection, databases, environment_of, owner_of, sql, tool
 
 # If production has something of that name, a table goes into this schema, and a database gets this suffix.
 RESTORED = "restored"
@@ -222,7 +222,7 @@ def dump(copy: Path, database: str, *what: str) -> tuple[str, ...]:
 def load(production: Path, database: str, owner: str, parts: Sequence[tuple[str, ...]]) -> None:
     """Load what commands print into production, as the owner, in one transaction. Raises Failed."""
     psql = (f"{binaries(production)}/psql", *PSQL_OPTIONS, *connection(production, owner), "-d", database)
-    env = os.environ | environment_of(owner)
+    env, dumping = os.environ | environment_of(owner), os.environ | environment_of(SUPERUSER)
     # No timeouts: it takes as long as the data is large.
     with (
         tempfile.TemporaryFile("w+", errors="replace") as errors,
@@ -232,7 +232,7 @@ def load(production: Path, database: str, owner: str, parts: Sequence[tuple[str,
         with suppress(BrokenPipeError), sink.stdin as statements:
             statements.write(b"BEGIN;\n")
             statements.flush()
-            if all(commands.run(part, FOREVER, stdout=statements, stderr=errors).ok for part in parts):
+            if all(commands.run(part, FOREVER, stdout=statements, stderr=errors, env=dumping).ok for part in parts):
                 statements.write(b"COMMIT;\n")
             else:
                 # The end of its input would look like the end of the data.

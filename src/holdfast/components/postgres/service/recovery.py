@@ -16,7 +16,7 @@ from holdfast.host.waiting import FOREVER, holds_within
 
 from .postmaster import why_it_ended
 from .replay import ENDED_TOO_EARLY, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
-from .sessions import SUPERUSER, as_postgres, environment_of, psql, run
+from .sessions import CONNECTABLE, SUPERUSER, as_postgres, environment_of, psql, run
 
 # A replay is judged by its log, whatever the user's parameters in the backup say about logging.
 PLAIN_LOG = {
@@ -149,7 +149,7 @@ class Recovery:
 
     def _open_databases(self) -> None:
         """Open every database, and read its list of tables."""
-        names = self._sql("postgres", "SELECT datname FROM pg_database WHERE datallowconn").splitlines()
+        names = self._sql("postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE}").splitlines()  # noqa: S608
         for name in names:
             self._sql(name, "SELECT count(relname) FROM pg_class")
         print(f"opened {len(names)} databases")

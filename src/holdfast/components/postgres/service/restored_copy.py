@@ -24,7 +24,7 @@ from .partial_restore import dump, only_one_with, restore_database, restore_tabl
 from .postmaster import remove_stale_pid_file
 from .recovery import UNREACHABLE
 from .replay import ENDED_TOO_EARLY, last_commit, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
-from .sessions import SUPERUSER, binaries, connection, environment_of, owner_of, run, sql, tool
+from .sessions import CONNECTABLE, SUPERUSER, binaries, connection, environment_of, owner_of, run, sql, tool
 
 RUNTIME = Path("/run/postgresql")
 # Whatever its own files say, the copy follows nobody, and none of its WAL reaches production's archive.
@@ -50,6 +50,10 @@ FALSE = ("", "0", "f")
 READER = "holdfast_reader"
 # On a staging copy jobs rest, and this extension could not be created there.
 NO_JOBS = "--exclude-extension=pg_cron"
+# An owner can close its database, which would then go untested, or fail the test of all.
+REOPEN = r"""SET synchronous_commit = local;
+SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true CONNECTION LIMIT -1', datname) FROM pg_database
+WHERE datname <> 'template0' AND datconnlimit <> -2 AND (NOT datallowconn OR datconnlimit >= 0) \gexec"""
 
 
 class Verified(NamedTuple):
@@ -102,6 +106,7 @@ def running(data: Path) -> Iterator[None]:
     """Run the copy while the block does, for this program alone. Raises Failed."""
     start(data, HBA_PRIVATE)
     try:
+        sql(data, "postgres", REOPEN)
         yield
     finally:
         stop(data)
@@ -157,7 +162,7 @@ def stop(data: Path) -> None:
 def verify(data: Path, queries: dict[str, str]) -> Verified:
     """Read every row, index and page, and run the user's queries. Raises Failed for whatever is wrong."""
     with running(data):
-        names = sql(data, "postgres", "SELECT datname FROM pg_database WHERE datallowconn ORDER BY datname")
+        names = sql(data, "postgres", f"SELECT datname FROM pg_database WHERE {CONNECTABLE} ORDER BY datname")  # noqa: S608
         tables = sum(read_tables(data, name) for name in names.split("\n"))
         tool(data, "pg_amcheck", *connection(data), "--all", "--install-missing")
         for name, query in queries.items():

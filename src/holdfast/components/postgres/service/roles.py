@@ -30,6 +30,7 @@ CATALOGUE = """SELECT json_build_object(
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
     'limits', (SELECT json_object_agg(rolname, rolconnlimit) FROM pg_authid),
+    'closed', ARRAY(SELECT datname FROM pg_database WHERE NOT datallowconn),
     'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
 # How the name of a stand-in ends.
 STAND_IN = "-rotation"
@@ -59,6 +60,7 @@ class Catalogue:
     owners: Mapping[str, str]
     open: Sequence[str]
     limits: Mapping[str, int] = field(default_factory=dict)
+    closed: Sequence[str] = ()
 
 
 def read_roles(path: str) -> list[Role]:
@@ -110,7 +112,9 @@ def has_password(role: Role, found: Catalogue) -> bool:
 
 
 def has_database(role: Role, found: Catalogue) -> bool:
-    """Tell whether a role owns its database, and nobody else may connect to it."""
+    """Tell whether a role owns its database, and it alone may connect to it."""
+    if role.database in found.closed:
+        return False
     return not role.database or (found.owners.get(role.database) == role.name and role.database not in found.open)
 
 
@@ -172,6 +176,9 @@ def statements(role: Role, found: Catalogue) -> list[str]:
         verb, how = ("ALTER", "OWNER TO") if role.database in found.owners else ("CREATE", "OWNER")
         owned = f"{verb} DATABASE {database} {how} {name(role.name)};"
         made.append(f"{owned} REVOKE ALL ON DATABASE {database} FROM PUBLIC;")
+    if role.database in found.closed:
+        # Its owner can do that, and it keeps out the superuser too.
+        made.append(f"ALTER DATABASE {name(role.database)} ALLOW_CONNECTIONS true;")
     return made
 
 

@@ -13,12 +13,14 @@ from holdfast.host import commands
 from holdfast.host.waiting import FOREVER
 
 from .facts import AS_POSTGRES, Facts
+from .pinned import OWNER_SESSION, SAFE_SESSION
 
 SUPERUSER = "postgres"
 PSQL_OPTIONS = ("-XqAt", "-vON_ERROR_STOP=1")
-# Otherwise a user's function of the same name wins where its arguments fit better, and the owner of a database can
-# choose the role of every session in it.
-SAFE_SESSION = "-c search_path= -c role=none"
+# The rows of pg_database that can be entered; -2 is what an interrupted DROP DATABASE leaves.
+CONNECTABLE = "datallowconn AND datconnlimit <> -2"
+# Not by datistemplate, which an owner can set.
+NO_TEMPLATE = "datname NOT IN ('template0', 'template1')"
 # For a command whose work does not grow with the data, on a busy host.
 COMMAND_TIMEOUT_S = 120.0
 
@@ -78,7 +80,7 @@ def sql(data: Path, database: str, text: str, role: str = SUPERUSER, **values: s
 
 def environment_of(role: str) -> dict[str, str]:
     """Return the variables that a session of a role needs."""
-    return {"PGOPTIONS": SAFE_SESSION} if role == SUPERUSER else {}
+    return {"PGOPTIONS": SAFE_SESSION if role == SUPERUSER else OWNER_SESSION}
 
 
 def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
@@ -89,7 +91,7 @@ def connection(data: Path, role: str = SUPERUSER) -> tuple[str, ...]:
 
 def databases(data: Path) -> list[str]:
     """Return the names of the databases, without templates."""
-    query = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY datname"
+    query = f"SELECT datname FROM pg_database WHERE {CONNECTABLE} AND {NO_TEMPLATE} ORDER BY datname"  # noqa: S608
     return sql(data, "postgres", query).splitlines()
 
 
