@@ -224,6 +224,14 @@ def test_files_that_one_host_has_are_shared_at_its_start_and_none_is_lost(
     assert capsys.readouterr().out.count("different files under 2 of its names, such as newer") == 1
 
 
+def test_what_stands_in_the_place_of_a_note_fails_nothing(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe.untold")
+    (tmp_path / "folder.untold").mkdir()
+    (tmp_path / "bytes.untold").write_bytes(b"\xff")
+    sharing.main("tell", *(str(tmp_path / each) for each in ("pipe", "folder", "bytes")))
+    assert not (tmp_path / "bytes.untold").exists()
+
+
 def test_an_sqlite_file_is_never_shared(design: Design, place: Path) -> None:
     write(place / "own/uploads/deep/any-name", "SQLite format 3".ljust(4096, "\0"))
     with pytest.raises(Failed, match="any-name is an SQLite database"):

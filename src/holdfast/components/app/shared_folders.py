@@ -12,7 +12,10 @@ from holdfast.model.templates import program, render
 
 # So long a start may take that copies a host's files into a shared folder.
 MERGE_TIMEOUT_S = 3600
-_NOTHING_TO_TELL = 'for own; do [ ! -e "$own.untold" ] || exit 1; done'
+# The application can keep its note, or stop the program that reads it. Neither may fail a run, so an attempt counts
+# as done for a minute, by a mark of root's ($0).
+_TELL = 'timeout -s KILL 20 "$@"; touch "$0"'
+_NOTHING_TO_TELL = 'for own; do [ ! -f "$own.untold" ] || find "$0" -mmin -1 2>/dev/null | grep -q . || exit 1; done'
 
 
 def shared_program(context: Context) -> str:
@@ -30,8 +33,10 @@ def shared_parts(context: Context) -> Iterator[Part]:
     yield File(_sharing(context), program(__package__, "sharing"), mode=0o755)
     # It belongs to no unit: `before_release` needs it before any unit changes.
     yield File(shared_program(context), text, mode=0o755)
-    unless = ("sh", "-c", _NOTHING_TO_TELL, "sh", *places)
-    yield Step(f"tell which files of {layer.name} are shared now", _as_user(context, "tell", *places), unless)
+    mark = f"/run/holdfast-{called(layer)}.told"
+    tell = ("sh", "-c", _TELL, mark, *_as_user(context, "tell", *places))
+    unless = ("sh", "-c", _NOTHING_TO_TELL, mark, *places)
+    yield Step(f"tell which files of {layer.name} are shared now", tell, unless)
 
 
 def can_share(context: Context) -> tuple[str, ...]:

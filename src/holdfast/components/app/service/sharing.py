@@ -22,6 +22,7 @@ from holdfast.host.errors import Failed
 SQLITE, SMALLEST_PAGE = b"SQLite format 3\0", 512
 # Holdfast's own note of the releases that ran here.
 NOT_SHARED = ".released"
+NOTE_LENGTH = 2000
 
 
 def check(own: Path, shared: Path) -> None:
@@ -87,7 +88,8 @@ def hand_over(own: Path, shared: Path) -> None:
         note = f"{own} is shared now, but this site stands by: what this host had is only in {aside}."
     else:
         note = bring_all(own, shared, aside)
-    files.replace(note_file(own), f"{note}\n".encode(errors="replace"))
+    with suppress(Failed, OSError):
+        files.replace(note_file(own), f"{note}\n".encode(errors="replace"))
     files.move(own, aside)
 
 
@@ -136,13 +138,21 @@ def note_file(own: Path) -> Path:
     return own.with_name(f"{own.name}.untold")
 
 
+def tell(note: Path) -> None:
+    """Print a note and remove it. The application may have put anything in its place."""
+    with suppress(OSError):
+        if note.is_file():
+            with note.open(errors="replace") as file:
+                print("".join(filter(str.isprintable, file.read(NOTE_LENGTH))))
+            note.unlink()
+
+
 def main(verb: str, *words: str) -> None:
     """Do what the first word says. Raises Failed, OSError."""
     paths = [Path(each) for each in words]
     if verb == "tell":
-        for note in filter(Path.exists, map(note_file, paths)):
-            print(note.read_text(), end="")
-            note.unlink()
+        for own in paths:
+            tell(note_file(own))
         return
     for own, shared in zip(paths[::2], paths[1::2], strict=True):
         {"check": check, "merge": merge}[verb](own, shared)
