@@ -6,11 +6,10 @@ from typing import Any
 import pytest
 
 from holdfast.components import postgres
-from holdfast.components.postgres import dump_loading, session
+from holdfast.components.postgres import dump_loading
 from holdfast.components.postgres.dump_extensions import PLACES, SETTINGS, advice
 from holdfast.components.postgres.extensions import _PRELOADED, PRELOAD, catalogue, parameters_for, with_required
 from holdfast.components.postgres.readings import read_postgres
-from holdfast.components.postgres.service import pinned
 from holdfast.components.postgres.service.extensions import Found, Server, Wanted, change_of, changes
 from holdfast.design.design import make_design
 from holdfast.model.parts import File, Package, Part, Step
@@ -138,7 +137,3 @@ def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted(
     end_of(end_of(dump_loading.load([text + DONE], "app", replace=False)))
     assert [each for each in asked if each.startswith(("COPY", "INSERT"))] == ["INSERT INTO own VALUES (3)"]
     assert end_of(dump_loading.count("app", ["cron.job"])) == {}
-
-
-def test_designs_and_servers_pin_the_same_settings() -> None:
-    assert session.SAFE_SESSION == pinned.SAFE_SESSION

@@ -43,6 +43,8 @@ ENCODES = ("src/holdfast/components/watcher/service/dcs_json.py", "holdfast.host
 # The one file of design that reads the disk, and programs that run on servers, which a design only ships as text.
 READERS = {"src/holdfast/design/load.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
+# They import nothing and hold only values, which the commands of a design need too.
+CONSTANTS = {"holdfast.components.postgres.service.pinned"}
 # Its own parts that decide are pure all the same.
 DECIDING = {
     f"src/holdfast/components/{component}/service/{name}.py"
@@ -245,7 +247,7 @@ def test_programs_for_servers_are_never_run_while_a_design_is_made() -> None:
         (
             f"{each.source}:{each.line} imports {each.target}"
             for each in ours()
-            if program(each.target) and program(each.source) != program(each.target)
+            if program(each.target) and program(each.source) != program(each.target) and each.target not in CONSTANTS
         ),
         "what runs on a server is text to everybody else",
     )

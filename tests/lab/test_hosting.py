@@ -358,12 +358,13 @@ def test_a_release_with_a_link_in_the_place_of_a_folder_is_refused(site: LabClus
     site.ready()
 
 
-def test_a_broken_site_blocks_no_update(site: LabCluster) -> None:
+def test_neither_a_broken_site_nor_a_failed_unit_blocks_an_update(site: LabCluster) -> None:
     newer, script = f"+lab{time.time():.0f}", "/opt/holdfast/app-wiki/current/index.php"
     publish(site, "socat", newer, hosts="c")
     try:
         for host in site.hosts:
             site.inside(host, "sed", "-i", "1a http_response_code(500); // broken", script)
+            site.inside(host, "systemd-run", "--unit=nightly", "false")
         seconds_until(lambda: ask(site, "/", Host=WIKI).status >= 500)
         done = site.holdfast("patch", "socat", "-y", timeout_s=600)
         assert having(site, "socat", newer) == ["c"]
@@ -372,6 +373,7 @@ def test_a_broken_site_blocks_no_update(site: LabCluster) -> None:
     finally:
         for host in site.hosts:
             site.inside(host, "sed", "-i", "2{/broken$/d}", script)
+            site.inside(host, "systemctl", "reset-failed", "nightly", check=False)
     site.ready()
 
 

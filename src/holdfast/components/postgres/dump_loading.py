@@ -16,7 +16,7 @@ from holdfast.components.postgres.dump_extensions import (
 )
 from holdfast.components.postgres.dump_rules import Translation, first_words, is_tried
 from holdfast.components.postgres.names import AS_POSTGRES, Names
-from holdfast.components.postgres.session import SAFE_SESSION
+from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Refusal, Rows, Statement, Talk, batched
 
 # No limit of the server for forgotten sessions holds for one that is at work.

@@ -11,7 +11,7 @@ from holdfast.components.injections import (
     swap_file,
 )
 from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
-from holdfast.components.postgres.session import SAFE_SESSION
+from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context
 from holdfast.model.fault import Evidence, Fault, Injection, Milestone

@@ -126,7 +126,7 @@ def _members(facts: Facts) -> list[MemberHealth]:
         MemberHealth(
             component=member.name,
             host=facts.host,
-            vital=member.vital,
+            vital=member.vital and not reading.minor,
             state=reading.state,
             reason=reading.reason,
             leads=reading.role in member.roles,
