@@ -260,7 +260,7 @@ def test_an_import_backs_up_the_files_that_it_replaces(site: LabCluster, tmp_pat
     time.sleep(6)
     said = site.holdfast(*words, timeout_s=600).stderr
     assert ask(site, "/uploads/newest").body != SECRET
-    site.holdfast(*said.partition("in the backups: holdfast ")[2].split()[:5], "-y", timeout_s=600)
+    site.holdfast(*said.partition("for two days: holdfast ")[2].split()[:5], "-y", timeout_s=600)
     assert ask(site, "/uploads/newest").body == SECRET
 
 
