@@ -36,6 +36,9 @@ def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabClu
     run("rm first")
     assert found() == after
     cluster.holdfast("backup", "run", "-y")
+    # A leader that dies is fenced, which the preflight must not take for a firewall.
+    cluster.holdfast("switchover", "--to", "c", "-y")
+    cluster.ready()
     # It keeps backups itself: the files come from the other one that does.
     assert "the files of app are those of" in cluster.replace("c")
     assert found() == after

@@ -17,7 +17,10 @@ class Card:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """What tells a machine from others. ``instance`` differs even in clones. ``vault``: "" until it is set up."""
+    """What tells a machine from others. ``instance`` differs even in clones. ``vault``: "" until it is set up.
+
+    ``fenced``: the TCP ports of others, as ``address:port``, that Holdfast itself keeps it from reaching.
+    """
 
     instance: str
     machine_id: str
@@ -27,6 +30,7 @@ class Identity:
     cards: tuple[Card, ...]
     vault: str = ""
     slowness: float = 1.0
+    fenced: tuple[str, ...] = ()
 
     def card_of(self, address: str) -> Card | None:
         """Return the interface that has an address."""

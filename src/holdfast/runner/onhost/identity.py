@@ -1,14 +1,17 @@
 """Which machine this is; changes nothing."""
 
 import json
+import re
 import socket
 from pathlib import Path
 
 from holdfast.host import commands, records
 from holdfast.host.ledger import read_ledger
 from holdfast.model.preflight import Card, Identity
-from holdfast.runner.onhost.processes import must
+from holdfast.runner.onhost.processes import ask, must
 from holdfast.runner.onhost.protocol import Data
+
+_FENCE = re.compile(r'ip daddr (\S+) tcp dport \{ ([\d, ]+) \} .* reject .* comment "holdfast-')
 
 
 def answer(_request: Data) -> Data:
@@ -24,6 +27,7 @@ def answer(_request: Data) -> Data:
         cards=cards(),
         vault=read_ledger()["vault"],
         slowness=commands.slowness(),
+        fenced=fenced(ask(["nft", "--terse", "list", "ruleset"]).stdout),
     )
     return {"identity": records.dump(found)}
 
@@ -39,6 +43,11 @@ def cards() -> tuple[Card, ...]:
         for each in json.loads(must(["ip", "-json", "address"]))
         if "UP" in each["flags"]
     )
+
+
+def fenced(ruleset: str) -> tuple[str, ...]:
+    """Return each ``address:port`` that our own rules refuse, from the text of an nftables ruleset."""
+    return tuple(f"{address}:{port}" for address, ports in _FENCE.findall(ruleset) for port in ports.split(", "))
 
 
 def text_of(path: str | Path) -> str:

@@ -115,7 +115,12 @@ class _Examination:
         spec = self.design.spec
         placed = [host for host in identities if _has_address(spec, host, identities)]
         listeners = [host for host in new if host in placed]
-        ways = network.ways(self.design, placed, listeners)
+        # The fence against a dead leader stands until its successor at that address is a replica.
+        ways = [
+            (source, target)
+            for source, target in network.ways(self.design, placed, listeners)
+            if f"{target.address}:{target.port}" not in identities[source].fenced
+        ]
         public = network.public_targets(self.design, listeners)
         wanted = {*public, *(target for _, target in ways)}
         over = asyncio.Event()
