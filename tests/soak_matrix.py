@@ -16,7 +16,7 @@ from holdfast.model.grouping import grouped
 from holdfast.soak.cluster_file import without_added_hosts
 from holdfast.soak.features import Features, Pair, features_of, pairs_of
 from holdfast.soak.plan import Kind, obstacle
-from holdfast.soak.record import PAGE, RECORD, PassedRun, Record, read_record
+from holdfast.soak.record import PAGE, RECORD, Record, SoakRun, read_record
 from house import ROOT
 from lab.soak_files import FILES, IMPOSSIBLE
 
@@ -25,10 +25,11 @@ TEMPLATE = """\
 
 <!-- Written by tests/soak_matrix.py from src/holdfast/soak/record.toml: `make docs` after a change. -->
 
-The [soak tests](how-to/soak.md) that Holdfast has passed in the lab. `holdfast check` and `holdfast init` read the
+The [soak tests](how-to/soak.md) that Holdfast has had in the lab. `holdfast check` and `holdfast init` read the
 same record, and name the pairs of your file's features that are missing here.
 
 A number is the last [run](#runs) that had a pair. `·` means that none had it. Empty cells do not count.
+A run that failed counts for the steps that it had passed, and for no features.
 
 ## Pairs of features
 
@@ -61,26 +62,29 @@ Seeds take these files in turn.
 """
 
 
-def passed_run(file: Path, output: str, commit: str) -> PassedRun:
-    """Return the run that `holdfast soak` has reported, on stdout and stderr. Raises ValueError unless it passed."""
-    seeds = re.findall(r"^seed (\d+) has passed", output, re.MULTILINE)
-    steps = dict(re.findall(rf"^ *(\d+)  ({'|'.join(Kind)})\b", output, re.MULTILINE))
-    if len(seeds) != 1 or not steps:
-        raise ValueError("this is not the output of one soak test that has passed")
+def reported_run(file: Path, output: str, commit: str) -> SoakRun:
+    """Return the run that `holdfast soak` has reported, on stdout and stderr. Raises ValueError unless it ended."""
+    seeds = re.findall(r"^seed (\d+)$", output, re.MULTILINE)
+    kinds = re.findall(rf"^ *\d+  ({'|'.join(Kind)})\b.* are there", output, re.MULTILINE)
+    failed = "".join(re.findall(rf"\bstep \d+  ({'|'.join(Kind)})\b", output)[:1])
+    if len(seeds) != 1 or not (failed or f"seed {seeds[0]} has passed" in output):
+        raise ValueError("this is not the output of one soak test that has passed, or failed at a step")
     spec = spec_of(json.dumps(without_added_hosts(YAML(typ="safe", pure=True).load(file))))
     date = f"{datetime.now(UTC):%Y-%m-%d}"
-    return PassedRun(int(seeds[0]), commit, date, names(features_of(spec)), tuple(steps.values()))
+    return SoakRun(int(seeds[0]), commit, date, names(features_of(spec)), tuple(kinds), failed)
 
 
-def as_toml(run: PassedRun) -> str:
-    return "\n[[runs]]\n" + "".join(f"{key} = {json.dumps(each)}\n" for key, each in asdict(run).items())
+def as_toml(run: SoakRun) -> str:
+    return "\n[[runs]]\n" + "".join(
+        f"{key} = {json.dumps(each)}\n" for key, each in asdict(run).items() if each != ""
+    )
 
 
 def record_run(file: Path, output: str, commit: str) -> None:
     """Add a run to the record and the page. Both are written in place: new files would belong to root."""
     assert RECORD.is_relative_to(ROOT), f"{RECORD} belongs to another Holdfast than these tests"
     with RECORD.open("a") as record:
-        record.write(as_toml(passed_run(file, output, commit)))
+        record.write(as_toml(reported_run(file, output, commit)))
     (ROOT / PAGE).write_text(page(read_record()))
 
 
@@ -103,16 +107,16 @@ def possible_steps() -> set[Pair]:
 
 def page(record: Record) -> str:
     runs, features = list(enumerate(record.runs, 1)), all_features()
-    together = {pair: number for number, run in runs for pair in product(run.features, run.features)}
+    together = {pair: number for number, run in runs if not run.failed for pair in product(run.features, repeat=2)}
     in_a_row = {pair: number for number, run in runs for pair in pairwise(run.steps)}
     return TEMPLATE.format(
         features=matrix(names(features), pairs_of(features) - IMPOSSIBLE.keys(), together),
         impossible="\n".join(f"- {one} with {other}: {why}." for (one, other), why in IMPOSSIBLE.items()),
         steps=matrix(list(Kind), possible_steps(), in_a_row),
         runs=table(
-            ("run", "seed", "commit", "date", "steps", "features"),
+            ("run", "seed", "commit", "date", "steps passed", "failed at", "features"),
             (
-                (number, run.seed, run.commit, run.date, len(run.steps), ", ".join(run.features))
+                (number, run.seed, run.commit, run.date, len(run.steps), run.failed, ", ".join(run.features))
                 for number, run in runs
             ),
         ),

@@ -24,14 +24,14 @@ from holdfast.soak.cluster_file import SOURCE, tills, with_host, with_tills, wit
 from holdfast.soak.features import Runtime, features_of, pairs_of, runtime_of
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Kind, obstacle, plan
-from holdfast.soak.record import PAGE, Bug, PassedRun, Record, read_record
+from holdfast.soak.record import PAGE, Bug, Record, SoakRun, read_record
 from holdfast.soak.till_source import write_code
 from house import ROOT
 from lab.soak_files import CONTAINER, FILES, IMPOSSIBLE, NOWHERE, PLAIN, PROGRAM, ROUTED, SoakFile, file_of
-from soak_matrix import all_features, as_toml, names, page, passed_run
+from soak_matrix import all_features, as_toml, names, page, reported_run
 from test_docs import must_be_fresh
 
-RUN = PassedRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
+RUN = SoakRun(7, "abc", "2026-01-01", ("galera", "PHP"), ("patch", "rotate"))
 
 
 def exit_code(verb: str, file: Path) -> int:
@@ -96,12 +96,15 @@ def test_the_till_in_php_knows_the_verbs_of_its_twin() -> None:
 def test_a_run_is_recorded_with_the_hosts_that_it_began_with(tmp_path: Path) -> None:
     file, path, steps = file_of(1), tmp_path / "cluster.yaml", plan(11, list(Kind), 120)
     path.write_text(json.dumps(with_host(YAML(typ="safe").load(file.text()), file.spec, 1)))
-    output = "\n".join(map(str, ("seed 11", *steps, *steps)))
+    output = "\n".join(map(str, ("seed 11", *steps, *(f"{each}: 9 orders are there" for each in steps))))
     with pytest.raises(ValueError, match="has passed"):
-        passed_run(path, output, "abc")
-    run = passed_run(path, f"{output}\nseed 11 has passed.", "abc")
+        reported_run(path, output, "abc")
+    run = reported_run(path, f"{output}\nseed 11 has passed.", "abc")
     assert (run.seed, run.features) == (11, names(features_of(file.spec)))
     assert list(run.steps) == [each.kind for each in steps]
+    failed = reported_run(path, f"{output}\nerror: step 121  patch; killed after 3 s: lost", "abc")
+    assert failed == replace(run, failed="patch")
+    assert Record((failed,)).untried(file.spec) == Record().untried(file.spec) != Record((run,)).untried(file.spec)
 
 
 def test_the_page_counts_steps_in_their_order() -> None:

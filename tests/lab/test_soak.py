@@ -5,7 +5,6 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
-from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -16,7 +15,6 @@ from holdfast.lab.plan import gateway
 from holdfast.lab.topology import OUTSIDE
 from holdfast.soak.cluster_file import SOURCE, with_tills
 from holdfast.soak.errors import UnsafeError
-from holdfast.soak.features import features_of
 from holdfast.soak.operator import Operator
 from holdfast.soak.record import read_record
 from holdfast.soak.run import judge, set_up
@@ -25,7 +23,7 @@ from lab.cluster import KEPT_LAB, ROOT, LabCluster
 from lab.providers import TOKEN
 from lab.soak_files import CONTAINER, PHP, PLAIN, PROGRAM, SoakFile, file_of
 from lab.storage import s3_storage, sftp_storage
-from soak_matrix import names, record_run
+from soak_matrix import record_run
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -67,16 +65,14 @@ def lab_for(file: SoakFile, tmp_path: Path) -> Iterator[LabCluster]:
             cluster.holdfast("lab", "down")
 
 
-def streamed(argv: list[str]) -> str:
-    """Run a command that must succeed, and print its output as it comes; return that."""
+def streamed(argv: list[str]) -> tuple[int, str]:
+    """Run a command, and print its output as it comes; return its exit code and that output."""
     lines = []
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         for line in process.stdout or ():
             print(line, end="", flush=True)
             lines.append(line)
-    if process.returncode:
-        pytest.fail(f"exit code {process.returncode}: {''.join(lines[-1:])}", pytrace=False)
-    return "".join(lines)
+    return process.returncode, "".join(lines)
 
 
 @pytest.mark.parametrize("file", SMALLEST, ids=lambda each: each.runtime.value)
@@ -100,16 +96,13 @@ def test_a_lost_order_and_a_damaged_upload_are_found(file: SoakFile, tmp_path: P
 # A busy computer excuses no loss, and a second attempt could hide one.
 @pytest.mark.flaky(reruns=0)
 def test_a_seed_passes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    # A run by hand may have had another file than its seed's.
-    passed = {
-        each.seed for each in read_record().runs if each.features == names(features_of(file_of(each.seed).spec))
-    }
-    seed = int(os.environ.get("HOLDFAST_SOAK_SEED") or next(each for each in count(1) if each not in passed))
+    seed = int(os.environ.get("HOLDFAST_SOAK_SEED") or max(each.seed for each in read_record().runs) + 1)
     length = ("--steps", steps) if (steps := os.environ.get("HOLDFAST_SOAK_STEPS")) else ()
     commit = git(ROOT, "rev-parse", "--short=10", "HEAD")
     was_dirty = differs(ROOT, commit)
     with capsys.disabled(), lab_for(file_of(seed), tmp_path) as cluster:
         print(f"\n{cluster.file}:\n{cluster.file.read_text()}", flush=True)
-        output = streamed(cluster.argv("soak", "--seed", str(seed), *length, "-y"))
+        code, output = streamed(cluster.argv("soak", "--seed", str(seed), *length, "-y"))
         cluster.refuse_secrets(output, "soak")
         record_run(cluster.file, output, f"{commit}-dirty" if was_dirty or differs(ROOT, commit) else commit)
+        assert code == 0, f"seed {seed} failed"

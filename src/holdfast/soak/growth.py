@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 
 from holdfast.design.design import make_design
-from holdfast.model.parts import Unit
+from holdfast.model.parts import File, Unit
 from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import Operator
 
@@ -38,8 +39,9 @@ class Usage:
 def measure(operator: Operator, ledger: Ledger) -> Usage:
     """Return what a healthy cluster uses. Raises SoakError."""
     answers = [operator.shell(host, _MEASURE).split() for host in operator.hosts]
-    parts = (part for each in make_design(operator.spec).parts.values() for part in each)
+    parts = [part for each in make_design(operator.spec).parts.values() for part in each]
     designed = {part.name for part in parts if isinstance(part, Unit)}
+    designed |= {PurePosixPath(part.path).name for part in parts if isinstance(part, File)}
     return Usage(
         disk_mib=max(int(each[0]) for each in answers),
         memory_mib=max(int(each[1]) for each in answers),

@@ -66,8 +66,7 @@ class Operator:
     @contextmanager
     def started(self, *words: str, env: Mapping[str, str] | None = None) -> Iterator["subprocess.Popen[bytes]"]:
         """Give a command, and kill it when the block ends."""
-        # A recovery key in the environment would be that of production.
-        variables = {name: text for name, text in os.environ.items() if name != KEY_VARIABLE} | dict(env or {})
+        variables = _environment() | dict(env or {})
         with self.log.open("a") as log:
             print(f"\n{time.strftime('%T', time.gmtime())} $ holdfast {' '.join(words)}", file=log, flush=True)
             argv = self._argv(*words)
@@ -141,9 +140,16 @@ def ends_within(process: "subprocess.Popen[bytes]", timeout_s: float) -> int | N
         return None
 
 
+def _environment() -> dict[str, str]:
+    # A recovery key in the environment would be that of production.
+    return {name: text for name, text in os.environ.items() if name != KEY_VARIABLE}
+
+
 def _captured(argv: list[str]) -> Done:
     try:
-        return subprocess.run(argv, input="", capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False)
+        return subprocess.run(
+            argv, input="", capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, env=_environment(), check=False
+        )
     except subprocess.TimeoutExpired as error:
         raise SoakError(str(error)) from None
 

@@ -1,4 +1,4 @@
-"""The soak tests that Holdfast has passed, and the bugs that they found."""
+"""The soak tests that Holdfast has been through, and the bugs that they found."""
 
 import tomllib
 from dataclasses import dataclass
@@ -14,14 +14,15 @@ PAGE = "docs/soak-matrix.md"
 
 
 @dataclass(frozen=True, slots=True)
-class PassedRun:
-    """A seed that has passed. ``steps``: their kinds, in order."""
+class SoakRun:
+    """``steps``: the kinds of those that passed, in order. ``failed``: the kind of the next one, if it did not."""
 
     seed: int
     commit: str
     date: str
     features: tuple[str, ...]
     steps: tuple[str, ...]
+    failed: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,7 @@ class Bug:
 class Record:
     """All of both, the oldest first."""
 
-    runs: tuple[PassedRun, ...] = ()
+    runs: tuple[SoakRun, ...] = ()
     bugs: tuple[Bug, ...] = ()
 
     def steps_before(self, seed: int) -> set[Pair]:
@@ -45,8 +46,8 @@ class Record:
         return {pair for each in self.runs if each.seed < seed for pair in pairwise(each.steps)}
 
     def untried(self, spec: Spec) -> list[Pair]:
-        """Return the pairs of a file's features that no run had together."""
-        tried = [set(each.features) for each in self.runs]
+        """Return the pairs of a file's features that no run has passed with."""
+        tried = [set(each.features) for each in self.runs if not each.failed]
         return [pair for pair in pairs_of(features_of(spec)) if not any(each.issuperset(pair) for each in tried)]
 
 

@@ -70,7 +70,10 @@ class Scene:
     def _survives(self, words: tuple[str, ...], after_s: float, env: Mapping[str, str] | None) -> bool:
         operator, lab, host = self.operator, self.operator.lab(), self.host
         with operator.started(*words, env=env) as process:
-            if code := ends_within(process, after_s):
+            if (code := ends_within(process, after_s)) == Exit.LOCKED:
+                self.notes.append("it met the lock of the step before, and was not disturbed")
+                return False
+            if code:
                 raise operator.failure(words, code)
             if code is not None:
                 self.notes.append("it was done before the disturbance")
