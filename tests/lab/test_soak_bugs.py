@@ -1,0 +1,23 @@
+"""The soak test finds bugs from the changelog that are put back, one at a time."""
+
+from pathlib import Path
+
+import pytest
+
+from lab.old_bugs import BUGS, OldBug
+from lab.test_soak import lab_for, streamed
+
+pytestmark = [pytest.mark.lab, pytest.mark.long]
+
+
+# A second attempt would hide a miss.
+@pytest.mark.flaky(reruns=0)
+@pytest.mark.parametrize("bug", BUGS, ids=lambda each: each.name)
+def test_an_old_bug_is_found(bug: OldBug, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with_bug = bug.put_back(tmp_path / "faulty")
+    with capsys.disabled(), lab_for(bug.file, tmp_path) as cluster:
+        print(f"\n{bug.name}: {bug.quotation}", flush=True)
+        code, output = streamed([*with_bug, *cluster.argv("soak", *bug.options, "-y")])
+        cluster.refuse_secrets(output, "soak")
+        assert code, f"missed {bug.name}: the soak test has passed"
+        assert bug.shows_in(output), f"the soak test has failed, but not with the symptom of {bug.name}"

@@ -1,0 +1,55 @@
+"""The bugs that `lab/test_soak_bugs.py` puts back still fit the changelog, the code and the planner."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from holdfast.soak.plan import obstacle, plan
+from holdfast.soak.till_source import write_code
+from house import ROOT
+from lab.old_bugs import BUGS, OldBug
+
+each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda each: each.name)
+RENDER = """
+from pathlib import Path
+from holdfast.soak.operator import Operator
+from holdfast.soak.record import read_record
+assert not read_record().runs
+Operator(Path("cluster.yaml"), Path("log"), None).run("render", "out")
+"""
+
+
+@each_bug
+def test_it_is_in_the_changelog(bug: OldBug) -> None:
+    assert bug.quotation in " ".join((ROOT / "CHANGELOG.md").read_text().split())
+
+
+@each_bug
+def test_it_can_be_put_back(bug: OldBug) -> None:
+    for path, text in bug.faulty_files().items():
+        compile(text, path, "exec")
+
+
+@each_bug
+def test_its_seed_gives_its_steps(bug: OldBug) -> None:
+    assert not any(obstacle(kind, bug.file.spec) for kind in bug.steps)
+    planned = [(each.kind, each.disturbance) for each in plan(bug.seed, bug.steps, len(bug.steps))]
+    assert planned == [(kind, bug.disturbance) for kind in bug.steps]
+
+
+def test_only_its_symptom_in_a_step_counts() -> None:
+    bug, loss = BUGS[0], "uploads of soak-1 are lost or damaged: 1 × a"
+    assert bug.shows_in(f"step 1  power-cut; on a for 1 s: {loss}")
+    assert not bug.shows_in(f"  1  power-cut\n{loss}")
+    assert not bug.shows_in("step 1  power-cut; on a for 1 s: clients were not served")
+
+
+def test_the_commands_of_a_soak_test_take_the_code_for_servers_from_the_copy(tmp_path: Path) -> None:
+    bug = BUGS[0]
+    write_code(tmp_path / "app", bug.file.runtime)
+    (tmp_path / "cluster.yaml").write_text(bug.file.text())
+    subprocess.run([*bug.put_back(tmp_path / "faulty"), sys.executable, "-c", RENDER], cwd=tmp_path, check=True)
+    (shipped,) = (tmp_path / "out").rglob("volume.py")
+    assert bug.faulty_files()[bug.edits[0].path] in shipped.read_text()
