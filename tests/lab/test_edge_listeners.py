@@ -3,6 +3,8 @@
 import json
 import socket
 import ssl
+import subprocess
+import time
 from collections.abc import Iterator
 from http.client import HTTPResponse
 
@@ -73,3 +75,21 @@ def test_the_edge_starts_on_a_host_with_ipv6_switched_off(edges: LabCluster) -> 
         seconds_until(lambda: "server" in visit(edges, A), within_s=10)
     finally:
         edges.inside("a", "sh", "-c", switch, "0")
+
+
+def test_a_restart_refuses_no_connection(edges: LabCluster) -> None:
+    for _ in range(3):
+        with subprocess.Popen(edges.lab.shell_argv("a", ("systemctl", "restart", "nginx"))) as restart:
+            while restart.poll() is None:
+                socket.create_connection((A, 443), 10).close()
+                time.sleep(0.005)
+        assert restart.returncode == 0
+
+
+def test_an_edge_that_stays_down_refuses_connections(edges: LabCluster) -> None:
+    edges.inside("a", "systemctl", "stop", "nginx")
+    try:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((A, 443), 5).close()
+    finally:
+        edges.inside("a", "systemctl", "start", "nginx")

@@ -34,7 +34,7 @@ CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # Before the name of a staging copy.
 PASSWORDS = "/etc/nginx/htpasswd-"
 RELOAD = "/usr/local/lib/holdfast/edge-reload"
-VISITORS = f"{FOLDER}/visitors.nft"
+VISITORS, RESTART = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
 # A mark: a reload is about to come.
 CLOSING = "/run/holdfast-edge/closing"
 # The first exists while this host's disk has no room for uploads. The second grows by a byte with each upload.
@@ -90,7 +90,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = NginxOptions.of(context.layer)
     reload = render(__package__, "reload.sh.j2", closing=CLOSING, old_reloads=OLD_RELOADS, visitors=VISITORS)
-    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS)
+    drop_in = render(__package__, "nginx.service.j2", reload=RELOAD, visitors=VISITORS, restart=RESTART)
     return (
         Package("nginx"),
         # So that no client takes all connections.
@@ -106,6 +106,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
+        File(RESTART, render(__package__, "restart.nft.j2", ports=(HTTPS_PORT, HTTP_PORT))),
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
