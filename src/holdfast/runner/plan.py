@@ -322,6 +322,8 @@ def _with_role(change: Change, plan: Plan, design: Design, readings: Mapping[Mem
     component = design.components.get(change.member.component)
     role = readings[change.member].role if change.member in readings else ""
     if component and role in component.leading.roles and change.effect is Effect.RESTART:
+        if change.member in design.contexts and len(design.contexts[change.member].peers) < 2:
+            return replace(change, what=f"{change.what}; no other member can take over meanwhile")
         diffs = "".join(each.diff for each in plan.changes if each.member == change.member)
         if change.key.startswith("step:") and (why := component.leading.in_place(diffs)):
             cost = "restarts without a switchover, so writes stop until it is back"
