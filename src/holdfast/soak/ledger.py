@@ -84,9 +84,9 @@ class Ledger:
         """Have a till commit statements; return the first column of the last answer. Raises SoakError."""
         return self.ask(till, "/sql", statements)
 
-    def wait_until_served(self) -> None:
+    def wait_until_served(self, uploads: bool = True) -> None:
         """Wait until every client has had a new request acknowledged. Raises SoakError."""
-        begun_s, every = time.time(), (*self.orders.values(), *self.uploads.values())
+        begun_s, every = time.time(), (*self.orders.values(), *(self.uploads.values() if uploads else ()))
         if not holds_within(lambda: all(each and each[-1].sent_s > begun_s for each in every), SERVED_TIMEOUT_S):
             raise SoakError(f"clients were not served for {SERVED_TIMEOUT_S:g} s: {self._last_refusal}")
 

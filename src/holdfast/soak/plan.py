@@ -98,7 +98,10 @@ def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[s
         if not (possible := sorted(set(kinds) - {barred})):
             raise UsageError(f"{Kind.ADD_HOST} and {Kind.REMOVE_HOST} take turns: choose both")
         seen = {*tried, *pairwise(each.kind for each in steps)}
-        possible = [each for each in possible if steps and (steps[-1].kind, each) not in seen] or possible
+        new = [each for each in possible if steps and (steps[-1].kind, each) not in seen]
+        # Where no new pair can end, one should be able to begin.
+        starts = [each for each in possible if any((each, then) not in seen for then in _after(each, possible))]
+        possible = [each for each in new if each in starts] or new or starts or possible
         # Not strictly in rounds, so that a kind can also follow itself.
         least = min(done[each] for each in possible)
         (kind,) = dice.choices(possible, [0.1 ** (done[each] - least) for each in possible])
@@ -107,3 +110,8 @@ def plan(seed: int, kinds: Sequence[Kind], count: int, tried: Collection[tuple[s
         steps.append(Step(number, kind, disturbance, dice.random(), dice.randrange(1_000_000)))
         done[kind] += 1
     return tuple(steps)
+
+
+def _after(kind: Kind, possible: Collection[Kind]) -> set[Kind]:
+    turns = {Kind.ADD_HOST, Kind.REMOVE_HOST}
+    return set(possible) ^ turns if kind in turns else set(possible)

@@ -16,6 +16,7 @@ from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.model.errors import Exit
 from holdfast.model.site_state import UNTIL
+from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
 from holdfast.soak import cluster_file
@@ -61,8 +62,12 @@ class Scene:
         return self.step.pick(self.operator.hosts)
 
     def command(self, *words: str, usual_s: float, env: Mapping[str, str] | None = None) -> bool:
-        """Give the step's command. If it fails by the step's disturbance, give it once more and return True."""
-        if self.step.disturbance and self._survives(words, usual_s * self.step.share, env):
+        """Give the step's command. If it fails by the step's disturbance, give it once more and return True.
+
+        ``usual_s``: how long it takes with three hosts. With fewer, the disturbance must come sooner.
+        """
+        after_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
+        if self.step.disturbance and self._survives(words, after_s, env):
             return False
         self.operator.run(*words, env=env)
         return bool(self.step.disturbance)
@@ -119,7 +124,7 @@ def _setting(scene: Scene) -> None:
     database, (before,) = scene.database, scene.ledger.ask(scene.till, "/connections")
     count = int(before) + int(scene.step.pick(("-1", "1")))
     scene.operator.edit(lambda document: cluster_file.with_connections(document, database, count))
-    scene.command("apply", "-y", usual_s=40)
+    scene.command("apply", "-y", usual_s=25)
     _expect("max_connections", scene.ledger.ask(scene.till, "/connections"), [str(count)])
 
 
@@ -135,13 +140,13 @@ def _patch(scene: Scene) -> None:
 def _rotate(scene: Scene) -> None:
     authority = scene.operator.file.parent / FOLDER / "ca.crt"
     before = authority.read_text()
-    scene.command("rotate", "-y", usual_s=150)
+    scene.command("rotate", "-y", usual_s=100)
     if before in authority.read_text():
         raise SoakError("the command succeeded, but the old CA is still trusted")
 
 
 def _backup(scene: Scene) -> None:
-    scene.command("backup", "run", "-y", usual_s=25)
+    scene.command("backup", "run", "-y", usual_s=12)
     scene.operator.run("backup", "check")
 
 
@@ -166,7 +171,7 @@ def _add_host(scene: Scene) -> None:
     operator = scene.operator
     operator.edit(lambda document: cluster_file.with_host(document, operator.spec, scene.step.number))
     operator.run("lab", "up")
-    scene.command("apply", "-y", usual_s=100)
+    scene.command("apply", "-y", usual_s=70)
 
 
 def _remove_host(scene: Scene) -> None:
@@ -183,7 +188,7 @@ def _replace_host(scene: Scene) -> None:
     _scrap(operator.lab(), host)
     operator.run("lab", "up")
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
-    scene.command("replace", host, "-y", "--host-key", key, usual_s=60)
+    scene.command("replace", host, "-y", "--host-key", key, usual_s=45)
 
 
 def _scrap(lab: Lab, host: str) -> None:
@@ -269,7 +274,7 @@ def _upgrade(scene: Scene) -> None:
         module.write(f"EDITION = {secrets.token_hex(4)!r}\n")
     if scene.operator.ask("plan", "--exit-code").returncode == Exit.OK:
         raise SoakError("a newer Holdfast plans no change")
-    scene.command("apply", "-y", usual_s=80)
+    scene.command("apply", "-y", usual_s=30)
 
 
 def _full_disk(scene: Scene) -> None:
@@ -294,6 +299,16 @@ def _last(scene: Scene) -> None:
     lasts_s = LONGEST_FAULT_S * scene.step.share
     scene.notes.append(f"on {scene.host} for {lasts_s:.0f} s")
     time.sleep(lasts_s)
+    # The short faults end in the middle of a failover.
+    if scene.step.share > 0.5 and _is_redundant(scene.operator.spec, scene.host):
+        scene.ledger.wait_until_served(uploads=False)
+        scene.notes.append("orders went on")
+
+
+def _is_redundant(spec: Spec, host: str) -> bool:
+    site = spec.at(spec.host(host).site)
+    needed = {"edge": 2, "app": 2, "database": 3}
+    return all(len(layer.hosts) >= count for kind, count in needed.items() for layer in site.of_kind(kind))
 
 
 ACTS: Mapping[Kind, Callable[[Scene], None]] = {
