@@ -74,7 +74,7 @@ def test_a_copy_of_two_sites_has_two_networks_of_its_own() -> None:
 def test_growth_is_a_leak_only_beyond_what_the_steps_explain() -> None:
     before = Usage(500, 400, frozenset({"lab.service"}), frozenset())
     assert not list(leaks(before, replace(before, disk_mib=1500, memory_mib=600), steps=10))
-    grown = Usage(1501, 601, before.units | {"staging.service"}, frozenset({"d"}))
+    grown = Usage(1501, 601, before.units | {"staging.service"}, frozenset({"d", "soak_4"}))
     assert list(leaks(before, grown, steps=10)) == [
         "disk usage has grown from 500 to 1501 MiB",
         "memory usage has grown from 400 to 601 MiB",

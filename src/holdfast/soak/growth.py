@@ -6,6 +6,7 @@ from pathlib import PurePosixPath
 
 from holdfast.design.design import make_design
 from holdfast.model.parts import File, Unit
+from holdfast.soak.cluster_file import PREFIX
 from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import Operator
 
@@ -13,6 +14,8 @@ from holdfast.soak.operator import Operator
 DISK_PER_STEP_MIB = 100
 # Caches fill.
 MEMORY_FACTOR = 1.5
+# The slot of a host that has left stays for half an hour (member_slots_ttl), counted from the last failover.
+_RETAINED_SLOT = PREFIX.replace("-", "_")
 _MEASURE = r"""
 df -BM --output=used /var/lib | tail -1 | tr -d M
 cat /proc/[0-9]*/status 2>/dev/null | awk '$1 == "RssAnon:" {kib += $2} END {print int(kib / 1024)}'
@@ -57,4 +60,5 @@ def leaks(before: Usage, now: Usage, steps: int) -> Iterator[str]:
     if now.memory_mib > before.memory_mib * MEMORY_FACTOR:
         yield f"memory usage has grown from {before.memory_mib} to {now.memory_mib} MiB"
     yield from (f"the unit {name} is left over" for name in sorted(now.units - before.units))
-    yield from (f"the replication slot {name} is left over" for name in sorted(now.slots - before.slots))
+    slots = (name for name in sorted(now.slots - before.slots) if not name.startswith(_RETAINED_SLOT))
+    yield from (f"the replication slot {name} is left over" for name in slots)
