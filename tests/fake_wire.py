@@ -48,6 +48,10 @@ class FakeWire:
         """Yield the lines of the function's answer; see `Wire.exchange`."""
         return self.lines(argv, once(request))
 
+    def is_lost(self) -> bool:
+        """See `Wire.is_lost`."""
+        return self.down
+
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return the port of this computer that stands for it; see `Wire.forward`."""
         if self.down or port not in self.ports:

@@ -1,16 +1,23 @@
 """What an apply says, and leaves behind, when a host cannot make a change."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
+from fake_wire import FakeWire
+from holdfast.design.design import make_design
 from holdfast.model.logs import LogLine, LogQuery
+from holdfast.model.member import Member
+from holdfast.model.probes import Output
 from holdfast.runner import gate
-from holdfast.runner.errors import RunError
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import GateError, RunError
+from holdfast.runner.fleet import Fleet
 from holdfast.runner.journals import EPOCH
 from holdfast.wire.base import Wire
 from test_converge import Lab
-from toys import spec
+from toys import TOYS, spec
 
 
 @pytest.mark.parametrize(
@@ -37,3 +44,11 @@ def test_a_failed_start_shows_the_error_above_its_trace(tmp_path: Path, monkeypa
     monkeypatch.setattr(gate, "search_journal", journal)
     with pytest.raises(RunError, match=r"b: exit 1\nlast error of store\.service: KeyError: no secret"):
         lab.apply()
+
+
+def test_a_gate_does_not_wait_on_a_connection_that_is_lost() -> None:
+    wire = FakeWire("a", lambda *_: Output(0))
+    wire.down = True
+    ctx = RunContext(make_design(spec(), TOYS), Fleet({"a": wire}, {}), {}, "", Path, print, 2.0)
+    with pytest.raises(GateError, match="lost the connection to a"):
+        asyncio.run(gate.wait_for(ctx, [Member("store", "a")]))

@@ -89,9 +89,9 @@ async def wait_for(
         if lasting(pending):
             begun = time.monotonic()
         elapsed_s = time.monotonic() - begun
-        if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not any(
-            ctx.design.components[member.component].vital for member in pending
-        ):
+        vital = {member.host for member in pending if ctx.design.components[member.component].vital}
+        _refuse_lost(ctx.fleet, vital)
+        if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
             ctx.say(f"continuing without {_words(pending)}: no customer depends on it")
             return readings
         if elapsed_s > ctx.gate_timeout_s:
@@ -100,6 +100,15 @@ async def wait_for(
         ctx.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {ctx.gate_timeout_s:.0f} s", {}, words == shown))
         shown = words
         await asyncio.sleep(FIRST_PAUSE_S if elapsed_s < FIRST_S and not lasting(pending) else PAUSE_S)
+
+
+def _refuse_lost(fleet: Fleet, awaited: set[str]) -> None:
+    """Waiting for these would be in vain. A new connection would not do either: the lock went with the old one."""
+    if awaited and all(host in fleet.wires and fleet.wires[host].is_lost() for host in awaited):
+        raise GateError(
+            f"lost the connection to {', '.join(sorted(awaited))}. "
+            "Run this command again when holdfast status shows that it is back"
+        )
 
 
 async def needs_steps(ctx: RunContext, member: Member) -> bool:

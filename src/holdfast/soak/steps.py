@@ -29,8 +29,9 @@ from holdfast.soak.updates import PUBLISH
 
 # A fault lasts from nothing to longer than a leader's lease.
 LONGEST_FAULT_S = 40.0
-# So long a person lets a server start before giving a command again. Some faults need that command to heal.
-SETTLE_S = 90.0
+# So long a person lets a server start before giving a command again, and longer if members are down.
+# Some faults need that command to heal.
+SETTLE_S = 30.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
 _BALLAST = "/var/lib/soak-ballast"
@@ -91,7 +92,8 @@ class Scene:
             lab.power_on(host)
             if (code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
                 raise operator.failure(words, code)
-        operator.complaints(SETTLE_S)
+        if not all(" is degraded: " in each for each in operator.complaints(SETTLE_S)):
+            operator.complaints(2 * SETTLE_S)
         return code == 0
 
 

@@ -88,6 +88,9 @@ class Wire(Protocol):
         The same answer every time, for as long as the connection lives. Raises WireError when it is lost.
         """
 
+    def is_lost(self) -> bool:
+        """Return whether the connection has ended. It never comes back."""
+
     async def close(self) -> None:
         """Give the connection back."""
 

@@ -57,6 +57,10 @@ class LocalWire:
                 if line:
                     yield line
 
+    def is_lost(self) -> bool:
+        """There is no connection to lose."""
+        return False
+
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return the port itself: this computer reaches its own ports already; see `Wire.forward`."""
         if address != "127.0.0.1":

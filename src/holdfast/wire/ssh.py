@@ -159,9 +159,13 @@ class SshWire:
         if done.exit_status != 0:
             raise WireError(f"{self._host}: remote helper ended with {done.exit_status}: {_tail(_text(stderr))}")
 
+    def is_lost(self) -> bool:
+        """See `Wire.is_lost`."""
+        return self._connection.is_closed()
+
     async def forward(self, port: int, address: str = "127.0.0.1") -> int:
         """Return a port of this computer that leads to a port of the machine; see `Wire.forward`."""
-        if self._connection.is_closed():
+        if self.is_lost():
             raise WireError(f"{self._host}: connection lost")
         opening = self._forwards.get((address, port))
         if opening is None:
