@@ -1,15 +1,18 @@
 """An empty server for a dead one: when it is refused, and whose SSH host key is believed."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 from holdfast.cli.replace import accept_host_key
+from holdfast.components.gluster import component as gluster
+from holdfast.components.gluster.readings import read_folder
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.model.member import Member
-from holdfast.model.probes import Reading, State
+from holdfast.model.probes import Output, Reading, State
 from holdfast.runner.errors import RunError
 from holdfast.wire.base import Address
 from holdfast.wire.ssh import HostKey, KnownKeys
@@ -49,6 +52,13 @@ def test_the_last_copy_of_data_is_not_given_up(design: Design) -> None:
     found = " ".join(irreplaceable(design, "c", readings(design, leads="c")))
     assert "postgres@c: no other member leads" in found
     assert "valkey@c: no other member is the primary" in found
+
+
+@pytest.mark.parametrize(("reached", "is_refused"), [("abc", False), ("bc", True)])
+def test_a_replacement_goes_on_while_its_brick_is_healed(reached: str, is_refused: bool) -> None:
+    said = {"mounted": True, "copies": {host: host in reached for host in "abc"}, "waiting": 9, "paused": True}
+    others = {Member("gluster", "a"): read_folder(Output(0, json.dumps(said)), "a")}
+    assert bool(gluster.leading.irreplaceable(others)) is is_refused
 
 
 OLD, NEW = HostKey("ssh-ed25519 AAAAold", "SHA256:old"), HostKey("ssh-ed25519 AAAAnew", "SHA256:new")

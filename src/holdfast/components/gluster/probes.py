@@ -19,6 +19,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
 
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
-    """Say why a member cannot be replaced: the files may be whole on its disk alone."""
-    ill = [member.host for member, reading in others.items() if reading.state is not State.OK]
+    """Say why a member cannot be replaced: the files may be whole on its disk alone.
+
+    Healing is no reason. It is reported only while every brick is in reach: a replacement has begun, and must go on.
+    """
+    ill = [member.host for member, each in others.items() if each.state is not State.OK and not each.lasting]
     return f"{' and '.join(ill)} may not have all shared files yet" if ill else ""
