@@ -213,3 +213,10 @@ def test_a_promise_to_fence_a_host_that_has_left_is_taken_back() -> None:
     view = Snapshot(promises={"b": Note(about="a", under=7, revision=8)})
     assert decide(Self("b", ("a", "b", "c"), True), view, None, Observed()).act == "fence"
     assert decide(Self("b", ("b", "c", "d"), True), view, None, Observed()).act == "retract"
+
+
+def test_a_resumed_removal_does_not_set_the_host_up_again() -> None:
+    layers = "database: {hosts: [a, b, c]}, backup: {to: [{hosts: [c]}]}"
+    (phase,) = way("abcd", "abc", layers=layers)
+    resumed = phases_of(replace(phase.start, unsettled=phase.leaving), phase.after, frozenset())
+    assert [(each.leaving, each.joining) for each in resumed] == [(phase.leaving, frozenset())]

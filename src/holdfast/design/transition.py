@@ -156,12 +156,14 @@ def _layers(design: Design) -> dict[str, Layer]:
 def _former_hosts(now: Layout, target: Design, early: set[str]) -> tuple[dict[str, tuple[str, ...]], Places]:
     """Return by layer the hosts that it has now, and those of them that it keeps while it grows."""
     old, kept = {}, {}
+    # A layer may name a host on which its engine has no member. That keeps no host that has begun to leave.
+    settled = {host for name, own in now.members.items() for host in own if Member(name, host) not in now.unsettled}
     for name, layer in _layers(target).items():
         component = called(layer)
         if hosts := now.copies.get(component) or now.layers.get(name):
             old[name] = hosts
             kept[name] = tuple(
-                host for host in hosts if host not in early and Member(component, host) not in now.unsettled
+                host for host in hosts if host in settled - early and Member(component, host) not in now.unsettled
             )
     return old, kept
 
