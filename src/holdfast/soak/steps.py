@@ -11,6 +11,7 @@ from pathlib import Path
 
 import holdfast
 from holdfast.host import files
+from holdfast.host.waiting import holds_within
 from holdfast.lab import disk
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
@@ -190,6 +191,8 @@ def _replace_host(scene: Scene) -> None:
     _scrap(operator.lab(), host)
     operator.run("lab", "up")
     key = operator.shell(host, "ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub").split()[1]
+    # It is rightly refused until the others have failed over. Without the key it changes nothing.
+    holds_within(lambda: "cannot be replaced now" not in operator.ask("replace", host, "-y").stderr, 2 * SETTLE_S)
     scene.command("replace", host, "-y", "--host-key", key, usual_s=45)
 
 
