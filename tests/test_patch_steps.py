@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from holdfast.components.patcher.service import apt, patch_steps, queries, restarts, state
-from holdfast.components.patcher.service.state import Facts, GivenOrder, Outcome
+from holdfast.components.patcher.service.state import Drain, Facts, GivenOrder, LocalMember, Outcome
 from holdfast.host import commands, files, peers, records
 from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
-from holdfast.model.updates import Order, Phase
+from holdfast.model.updates import Order, Phase, Turn
 from test_patch import design
 from test_peers import certified
 
@@ -83,6 +83,16 @@ def test_a_leader_switches_over_before_it_installs_and_restarts(host: Host) -> N
     order = [next(number for number, line in enumerate(host.ran) if word in line) for word in words]
     assert order == sorted(order)
     assert state.last_turn().phase is Phase.DONE
+
+
+@pytest.mark.parametrize("resumed", [Phase.DONE, Phase.INSTALLING, Phase.RESTARTING])
+def test_a_drain_is_waited_for_once(host: Host, monkeypatch: pytest.MonkeyPatch, resumed: Phase) -> None:
+    slept = list[float]()
+    monkeypatch.setattr("time.sleep", slept.append)
+    host.facts = replace(host.facts, members=(LocalMember("metrics", drain=Drain(("out",), ("back",), 15.0)),))
+    state.save("turn", Turn(phase=resumed))
+    assert host.patch() == Outcome("", patch_steps.UNTOUCHED, False)
+    assert slept.count(15.0) == 1
 
 
 @pytest.mark.parametrize(

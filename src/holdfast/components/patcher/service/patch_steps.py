@@ -21,7 +21,7 @@ from holdfast.model.updates import Order, Phase, Turn, Update
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
 from .pending import note_open, pending
-from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, forget, last_turn, save, say
+from .state import CLAIM, COMMAND_TIMEOUT_S, Facts, GivenOrder, Outcome, forget, last_turn, save, say
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
@@ -68,7 +68,7 @@ def _carry_out(facts: Facts, given: GivenOrder) -> None:
         say("nothing to do")
         return
     CLAIM.touch()
-    if turn.phase is Phase.INSTALLING:
+    if has_left := turn.phase is Phase.INSTALLING:
         _leave(facts, order)
         if turn.updates:
             say(f"{'rolling back' if turn.back else 'installing'} {', '.join(each.name for each in turn.updates)}")
@@ -76,7 +76,7 @@ def _carry_out(facts: Facts, given: GivenOrder) -> None:
         turn = _enter(turn, Phase.RESTARTING)
     if turn.phase is Phase.RESTARTING:
         # Installing takes minutes: another host may have died meanwhile, and its roles may have come here.
-        _leave(facts, order)
+        _leave(facts, order, settled=has_left)
         turn = _restart(facts, turn)
     _return(facts, order, turn)
     apt.keep_only(turn.updates)
@@ -166,8 +166,8 @@ def _unlock(facts: Facts, order: Order) -> None:
             return
 
 
-def _leave(facts: Facts, order: Order) -> None:
-    """Move roles and customers to the other hosts."""
+def _leave(facts: Facts, order: Order, settled: bool = False) -> None:
+    """Move roles and customers to the other hosts. ``settled``: the drains have had their time already."""
     begun_s = time.monotonic()
     view = _wait(facts, FOREVER, lambda now: gate.running_jobs(now, time.monotonic() - begun_s))
     against_leaving = partial(gate.against_leaving, despite=order.despite)
@@ -186,12 +186,9 @@ def _leave(facts: Facts, order: Order) -> None:
             )
     for member in facts.members:
         if member.drain:
-            _drain(member.drain)
-
-
-def _drain(drain: Drain) -> None:
-    commands.output(drain.out, COMMAND_TIMEOUT_S)
-    time.sleep(drain.settle_s)
+            commands.output(member.drain.out, COMMAND_TIMEOUT_S)
+            if not settled:
+                time.sleep(member.drain.settle_s)
 
 
 def _restart(facts: Facts, turn: Turn) -> Turn:
