@@ -55,6 +55,11 @@ class Operator:
         """A package in this folder is used instead of the installed Holdfast."""
         return self.log.parent / "newer"
 
+    @property
+    def last_output(self) -> str:
+        """The last command, and what it said."""
+        return self.log.read_text().rpartition(" $ holdfast ")[2]
+
     def edit(self, change: Callable[[Document], Document]) -> None:
         """Change the cluster file."""
         yaml = YAML(typ="safe", pure=True)

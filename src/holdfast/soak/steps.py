@@ -69,7 +69,14 @@ class Scene:
         after_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
         if self.step.disturbance and self._survives(words, after_s, env):
             return False
-        self.operator.run(*words, env=env)
+        try:
+            self.operator.run(*words, env=env)
+        except SoakError:
+            # A server finishes what the killed command has begun, such as an installation. The refusal is right then.
+            if self.step.disturbance is not Disturbance.KILL or "the plan is stale:" not in self.operator.last_output:
+                raise
+            self.notes.append("the next plan was stale")
+            self.operator.run(*words, env=env)
         return bool(self.step.disturbance)
 
     def _survives(self, words: tuple[str, ...], after_s: float, env: Mapping[str, str] | None) -> bool:
