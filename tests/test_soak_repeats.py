@@ -25,3 +25,9 @@ def test_only_one_stale_plan_is_excused(tmp_path: Path, monkeypatch: pytest.Monk
     for scripts in ((STALE, STALE, "true"), ("false", "true")):
         with pytest.raises(SoakError):
             killed(tmp_path, monkeypatch, "exec sleep 60", *scripts).command("apply", usual_s=0)
+
+
+def test_a_rollback_that_has_told_its_end_is_not_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = killed(tmp_path, monkeypatch, "echo released.", "false")
+    monkeypatch.setattr(Scene, "_survives", lambda *_: scene.operator.run("release", "rollback"))
+    assert not scene.command("release", "rollback", usual_s=0)

@@ -69,6 +69,9 @@ class Scene:
         after_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
         if self.step.disturbance and self._survives(words, after_s, env):
             return False
+        if self.step.disturbance and self.step.kind is Kind.ROLLBACK and "\nreleased." in self.operator.last_output:
+            # It was killed after its last word. Another one would go back further.
+            return False
         try:
             self.operator.run(*words, env=env)
         except SoakError:
