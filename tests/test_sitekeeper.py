@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components.sitekeeper.readings import read_site
 from holdfast.components.sitekeeper.service import __main__ as keeper
 from holdfast.host import records, sites
 from holdfast.host.errors import Failed
-from holdfast.model.site_state import FRESH_S, Message, Report, SiteView, Term
+from holdfast.model.probes import Output
+from holdfast.model.site_state import FRESH_S, WRITING, Message, Report, SiteView, Term
 
 NEAR, FAR = dict.fromkeys("abc", ""), dict.fromkeys("xyz", "")
 SETTINGS = keeper.Settings("a", "north", ["north", "south"], NEAR, FAR, ["database"], 8470, "")
@@ -97,3 +99,11 @@ def test_programs_refuse_a_view_that_is_missing_damaged_or_old(tmp_path: Path) -
             sites.view()
     records.write(path, view)
     assert sites.view() == view
+
+
+@pytest.mark.parametrize(("lost", "writing"), [(True, "database"), (False, "database, files")])
+def test_the_open_folder_of_a_lost_site_is_no_second_writer(lost: bool, writing: str) -> None:
+    term, near = Term(2, "south", lost), {"database": "a", "files": "a"}
+    view = SiteView(1.0, term, False, {"a": Message(term, False, dict.fromkeys(near, REPORT))})
+    output = Output(0, f"1\n{records.text(view)}", "")
+    assert read_site(output, "north", near, {}, ["files"]).facts[WRITING] == writing

@@ -31,6 +31,9 @@ def read_site(output: Output, site: str, near: Layers, far: Layers, files: Seque
     writing = [
         name for name, hosts in near.items() if any(each.writes for each in view.reports(name, hosts).values())
     ]
+    if view.term.lost and not own:
+        # A lost site returns with its folders open, and closes them within seconds. Its gate lets no upload in.
+        writing = [name for name in writing if name not in files]
     late = "; ".join(_late(view, standby, files))
     facts = {
         site_state.TERM: str(view.term.number),
