@@ -13,6 +13,7 @@ import pytest
 
 from holdfast.components.galera.readings import read_archive
 from holdfast.components.galera.service import archive, archive_progress
+from holdfast.components.galera.service.archive import standing_failures
 from holdfast.components.galera.service.archive_progress import Archived, BackupRun, Progress
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
@@ -256,3 +257,10 @@ def test_a_gap_in_the_binlog_is_reported() -> None:
     known = Progress(NOON, {"b": Archived(backup=NOON, gap=True)})
     found = read_archive(Output(0, records.text({"now": NOON, "note": known})))
     assert "on b has a gap" in found.warnings[Code.ARCHIVING_FAILING]
+
+
+def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None:
+    last = BackupRun(NOON, 5, {"b": "off", "c": "full"})
+    places = {"b": Archived(backup=NOON + 60), "c": Archived(backup=NOON - 60)}
+    assert standing_failures(last, places, is_relieved=False) == {"c": "full"}
+    assert not standing_failures(last, {}, is_relieved=True)

@@ -88,6 +88,9 @@ def upkeep(facts: Facts) -> None:
     record(at=time.time(), places=places)
     # Who only stands in for a joiner may be the writer, or its donor: the full backup waits, until it is overdue.
     is_first = archivist(state.members, state.writer) == facts.own
+    last, is_relieved = progress().backup, takes_part(state) and (state.read_only or not is_first)
+    if (wrong := standing_failures(last, places, is_relieved=is_relieved)) != last.wrong:
+        record(backup=replace(last, wrong=wrong))
     if is_first and due_repositories(time.time(), facts.schedule, progress()):
         commands.systemctl("start", "--no-block", BACKUP_UNIT).checked()
 
@@ -146,6 +149,15 @@ def send(facts: Facts, repository: str, local: Sequence[Binlog], known: Archived
 
 
 # Backups
+
+
+def standing_failures(last: BackupRun, places: dict[str, Archived], *, is_relieved: bool) -> dict[str, str]:
+    """Return the failures of a run that no later backup has made up for.
+
+    ``is_relieved``: another member or site makes the backups now, and reports on them. This one would never retry.
+    """
+    made_up = {name for name, each in places.items() if each.backup > last.at + last.took}
+    return {} if is_relieved else {name: why for name, why in last.wrong.items() if name not in made_up}
 
 
 def due_repositories(now: float, schedule: str, known: Progress) -> list[str]:
