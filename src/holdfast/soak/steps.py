@@ -5,7 +5,7 @@ import secrets
 import shutil
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -31,6 +31,8 @@ from holdfast.soak.updates import PUBLISH
 LONGEST_FAULT_S = 40.0
 # So long a person lets a server start before giving a command again. Some faults need that command to heal.
 SETTLE_S = 90.0
+# The same while a site is off: then the cluster cannot become healthy.
+BOOT_S = 15.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
 _BALLAST = "/var/lib/soak-ballast"
@@ -39,12 +41,13 @@ _FILL = 'fallocate --length "$(df -B1 --output=avail /var/lib | tail -1)" "$1" |
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """A step at work. ``notes``: what has really happened, for its line in the report."""
+    """A step at work. ``notes``: what has really happened, for its line in the report. ``lost``: stay off."""
 
     step: Step
     operator: Operator
     ledger: Ledger
     notes: list[str] = field(default_factory=list)
+    lost: frozenset[str] = frozenset()
 
     @property
     def till(self) -> str:
@@ -59,7 +62,7 @@ class Scene:
     @property
     def host(self) -> str:
         """The host that the step is about."""
-        return self.step.pick(self.operator.hosts)
+        return self.step.pick(set(self.operator.hosts) - self.lost)
 
     def command(self, *words: str, usual_s: float, env: Mapping[str, str] | None = None) -> bool:
         """Give the step's command. If it fails by the step's disturbance, give it once more and return True.
@@ -91,8 +94,9 @@ class Scene:
             lab.power_on(host)
             if (code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
                 raise operator.failure(words, code)
-        operator.complaints(SETTLE_S)
-        return code == 0
+        operator.complaints(BOOT_S if self.lost else SETTLE_S)
+        # A single host forgets at a boot that it may serve without the other site.
+        return code == 0 and not self.lost
 
 
 def _expect(what: str, found: object, wanted: object) -> None:
@@ -243,7 +247,7 @@ def _site_loss(scene: Scene) -> None:
             raise SoakError(f"the cluster was healthy, but {other} reports no complete copy of {layer}")
         scene.notes.append(f"the last {cut_s - until_s:.0f} s of {layer} may be lost")
         ledger.write_off(each for each in receipts if each.acknowledged_s >= until_s and each.sent_s < cut_s)
-    scene.command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
+    replace(scene, lost=frozenset(hosts)).command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
     ledger.wait_until_served()
     operator.lab().power_on(*hosts)
 
