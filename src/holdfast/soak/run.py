@@ -10,7 +10,7 @@ from holdfast.soak.growth import Usage, leaks, measure
 from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Step
-from holdfast.soak.steps import ACTS, Scene
+from holdfast.soak.steps import ACTS, Scene, back_up_after_switch
 from holdfast.soak.till_source import till_runtime, write_source
 
 BLACKOUT_EVERY = 10
@@ -30,6 +30,7 @@ def run_soak(operator: Operator, steps: Sequence[Step], say: Callable[[str], Non
                 judge(operator, ledger)
                 if step.number % BLACKOUT_EVERY == 0 or step is steps[-1]:
                     _check_growth(scene, first)
+                    back_up_after_switch(scene)
                     scene.notes.append("then all hosts lost power")
                     _black_out(operator, ledger)
             except SoakError as error:

@@ -15,7 +15,7 @@ from holdfast.lab import disk
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.model.errors import Exit
-from holdfast.model.site_state import UNTIL
+from holdfast.model.site_state import KEPT, UNTIL
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
@@ -33,6 +33,8 @@ LONGEST_FAULT_S = 40.0
 SETTLE_S = 90.0
 # The same while a site is off: then the cluster cannot become healthy.
 BOOT_S = 15.0
+# By then a site that has taken over must have made a backup by itself.
+FIRST_BACKUP_S = 180.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
 _BALLAST = "/var/lib/soak-ballast"
@@ -154,8 +156,19 @@ def _backup(scene: Scene) -> None:
     scene.operator.run("backup", "check")
 
 
+def back_up_after_switch(scene: Scene) -> None:
+    """A site can restore nothing between taking over and its next backup, which its timers begin within a minute."""
+    operator = scene.operator
+    if operator.spec.sites and operator.spec.of_kind("backup"):
+        switched_s = min(float(operator.shell(host, 'stat -c %Y "$1"', KEPT)) for host in operator.hosts)
+        if time.time() - switched_s < FIRST_BACKUP_S:
+            scene.notes.append("with a backup in the new term")
+            operator.run("backup", "run", "-y")
+
+
 def _restore(scene: Scene) -> None:
     ledger, till = scene.ledger, scene.till
+    back_up_after_switch(scene)
     # The binlog knows whole seconds only.
     to_s = math.ceil(time.time())
     time.sleep(1)
