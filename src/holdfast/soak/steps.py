@@ -5,7 +5,7 @@ import secrets
 import shutil
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -16,7 +16,7 @@ from holdfast.lab import disk
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.model.errors import Exit
-from holdfast.model.site_state import UNTIL
+from holdfast.model.site_state import KEPT, UNTIL
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
@@ -26,86 +26,17 @@ from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, ends_within
 from holdfast.soak.plan import Disturbance, Kind, Step
 from holdfast.soak.receipts import Rewind
+from holdfast.soak.scene import SETTLE_S, Scene
 from holdfast.soak.updates import PUBLISH
 
 # A fault lasts from nothing to longer than a leader's lease.
 LONGEST_FAULT_S = 40.0
-# So long a person lets a server start before giving a command again, and longer if members are down.
-# Some faults need that command to heal.
-SETTLE_S = 30.0
+# By then a site that has taken over must have made a backup by itself.
+FIRST_BACKUP_S = 180.0
 # Small, on every host, and updated without a reboot.
 PACKAGE = "hostname"
 _BALLAST = "/var/lib/soak-ballast"
 _FILL = 'fallocate --length "$(df -B1 --output=avail /var/lib | tail -1)" "$1" || true; ! cat /dev/zero >> "$1"'
-
-
-@dataclass(frozen=True, slots=True)
-class Scene:
-    """A step at work. ``notes``: what has really happened, for its line in the report."""
-
-    step: Step
-    operator: Operator
-    ledger: Ledger
-    notes: list[str] = field(default_factory=list)
-
-    @property
-    def till(self) -> str:
-        """The till that the step is about."""
-        return self.step.pick(self.ledger.orders)
-
-    @property
-    def database(self) -> str:
-        """That till's database."""
-        return cluster_file.tills(self.operator.spec)[self.till]
-
-    @property
-    def host(self) -> str:
-        """The host that the step is about."""
-        return self.step.pick(self.operator.hosts)
-
-    def command(self, *words: str, usual_s: float, env: Mapping[str, str] | None = None) -> bool:
-        """Give the step's command. If it fails by the step's disturbance, give it once more and return True.
-
-        ``usual_s``: how long it takes with three hosts. With fewer, the disturbance must come sooner.
-        """
-        after_s = usual_s * min(1.0, len(self.operator.hosts) / 3 + 0.1) * self.step.share
-        if self.step.disturbance and self._survives(words, after_s, env):
-            return False
-        if self.step.disturbance and self.step.kind is Kind.ROLLBACK and "\nreleased." in self.operator.last_output:
-            # It was killed after its last word. Another one would go back further.
-            return False
-        try:
-            self.operator.run(*words, env=env)
-        except SoakError:
-            # A server finishes what the killed command has begun, such as an installation. The refusal is right then.
-            if self.step.disturbance is not Disturbance.KILL or "the plan is stale:" not in self.operator.last_output:
-                raise
-            self.notes.append("the next plan was stale")
-            self.operator.run(*words, env=env)
-        return bool(self.step.disturbance)
-
-    def _survives(self, words: tuple[str, ...], after_s: float, env: Mapping[str, str] | None) -> bool:
-        operator, lab, host = self.operator, self.operator.lab(), self.host
-        with operator.started(*words, env=env) as process:
-            if (code := ends_within(process, after_s)) == Exit.LOCKED:
-                self.notes.append("it met the lock of the step before, and was not disturbed")
-                return False
-            if code:
-                raise operator.failure(words, code)
-            if code is not None:
-                self.notes.append("it was done before the disturbance")
-                return True
-            if self.step.disturbance is Disturbance.KILL:
-                self.notes.append(f"killed after {after_s:.0f} s")
-                return False
-            self.notes.append(f"{host} lost power after {after_s:.0f} s")
-            lab.power_off(host)
-            lab.power_on(host)
-            if (code := ends_within(process, COMMAND_TIMEOUT_S)) is None:
-                raise operator.failure(words, code)
-        if not all(" is degraded: " in each for each in operator.complaints(SETTLE_S)):
-            operator.complaints(2 * SETTLE_S)
-        return code == 0
 
 
 def _expect(what: str, found: object, wanted: object) -> None:
@@ -163,8 +94,19 @@ def _backup(scene: Scene) -> None:
     scene.operator.run("backup", "check")
 
 
+def back_up_after_switch(scene: Scene) -> None:
+    """A site can restore nothing between taking over and its next backup, which its timers begin within a minute."""
+    operator = scene.operator
+    if operator.spec.sites and operator.spec.of_kind("backup"):
+        switched_s = min(float(operator.shell(host, 'stat -c %Y "$1"', KEPT)) for host in operator.hosts)
+        if time.time() - switched_s < FIRST_BACKUP_S:
+            scene.notes.append("with a backup in the new term")
+            operator.run("backup", "run", "-y")
+
+
 def _restore(scene: Scene) -> None:
     ledger, till = scene.ledger, scene.till
+    back_up_after_switch(scene)
     # The binlog knows whole seconds only.
     to_s = math.ceil(time.time())
     time.sleep(1)
@@ -258,7 +200,7 @@ def _site_loss(scene: Scene) -> None:
             raise SoakError(f"the cluster was healthy, but {other} reports no complete copy of {layer}")
         scene.notes.append(f"the last {cut_s - until_s:.0f} s of {layer} may be lost")
         ledger.write_off(each for each in receipts if each.acknowledged_s >= until_s and each.sent_s < cut_s)
-    scene.command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
+    replace(scene, lost=frozenset(hosts)).command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
     ledger.wait_until_served()
     operator.lab().power_on(*hosts)
 
