@@ -1,32 +1,15 @@
 """A step at work: its command is given, disturbed, and given again."""
 
-import math
-import secrets
-import shutil
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
-from pathlib import Path
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
-import holdfast
-from holdfast.host import files
-from holdfast.host.waiting import holds_within
-from holdfast.lab import disk
-from holdfast.lab.lab import Lab
-from holdfast.lab.processes import directory
 from holdfast.model.errors import Exit
-from holdfast.model.site_state import KEPT, UNTIL
-from holdfast.model.spec import Spec
-from holdfast.runner.state import KEY_VARIABLE
-from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
 from holdfast.soak import cluster_file
 from holdfast.soak.errors import SoakError
 from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, ends_within
 from holdfast.soak.plan import Disturbance, Kind, Step
-from holdfast.soak.receipts import Rewind
-from holdfast.soak.updates import PUBLISH
 
 # So long a person lets a server start before giving a command again, and longer if members are down.
 # Some faults need that command to heal.

@@ -5,7 +5,7 @@ import secrets
 import shutil
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -22,9 +22,8 @@ from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
 from holdfast.soak import cluster_file
 from holdfast.soak.errors import SoakError
-from holdfast.soak.ledger import Ledger
-from holdfast.soak.operator import COMMAND_TIMEOUT_S, Operator, ends_within
-from holdfast.soak.plan import Disturbance, Kind, Step
+from holdfast.soak.operator import Operator
+from holdfast.soak.plan import Kind
 from holdfast.soak.receipts import Rewind
 from holdfast.soak.scene import SETTLE_S, Scene
 from holdfast.soak.updates import PUBLISH
