@@ -66,6 +66,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         root=root,
         root_pattern=re.escape(root),
         uploads=uploads,
+        mirrored=list(shared(context.spec, layer).values()) if context.spec.sites else [],
         modules=MODULES,
         **words,
     )

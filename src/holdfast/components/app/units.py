@@ -59,6 +59,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         shared=shared_program(context),
         shared_by=[each.offer.terms.unit for each in context.bound(SharedFolderTerms)],
         shared_root=ROOT,
+        sites=bool(context.spec.sites),
         merge=merge_command(context),
         merge_s=MERGE_TIMEOUT_S,
         command=literal(systemd_words(command)),
