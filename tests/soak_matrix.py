@@ -107,7 +107,8 @@ def possible_steps() -> set[Pair]:
 
 def page(record: Record) -> str:
     runs, features = list(enumerate(record.runs, 1)), all_features()
-    together = {pair: number for number, run in runs if not run.failed for pair in product(run.features, repeat=2)}
+    passed = [(number, run.features) for number, run in runs if not run.failed]
+    together = {pair: number for number, own in passed for pair in product(own, own)}
     in_a_row = {pair: number for number, run in runs for pair in pairwise(run.steps)}
     return TEMPLATE.format(
         features=matrix(names(features), pairs_of(features) - IMPOSSIBLE.keys(), together),

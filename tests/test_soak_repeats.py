@@ -8,7 +8,7 @@ import pytest
 from holdfast.soak.errors import SoakError
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Disturbance, Kind, Step
-from holdfast.soak.steps import Scene
+from holdfast.soak.scene import Scene
 
 STALE = "echo the plan is stale:; false"
 
