@@ -21,7 +21,7 @@ from holdfast.model.updates import Order, Phase, Turn, Update
 from . import apt, gate, queries, restarts
 from .gate import ClusterHealth
 from .pending import note_open, pending
-from .state import CLAIM, COMMAND_TIMEOUT_S, Facts, GivenOrder, Outcome, forget, last_turn, save, say
+from .state import CLAIM, COMMAND_TIMEOUT_S, Drain, Facts, GivenOrder, Outcome, forget, last_turn, save, say
 
 PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 # A service that starts and then crashes is healthy for a moment.
@@ -186,9 +186,13 @@ def _leave(facts: Facts, order: Order, settled: bool = False) -> None:
             )
     for member in facts.members:
         if member.drain:
-            commands.output(member.drain.out, COMMAND_TIMEOUT_S)
-            if not settled:
-                time.sleep(member.drain.settle_s)
+            _drain(member.drain, settled)
+
+
+def _drain(drain: Drain, settled: bool) -> None:
+    commands.output(drain.out, COMMAND_TIMEOUT_S)
+    if not settled:
+        time.sleep(drain.settle_s)
 
 
 def _restart(facts: Facts, turn: Turn) -> Turn:
