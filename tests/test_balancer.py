@@ -6,6 +6,8 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.member import Member
 from holdfast.model.parts import File
+from holdfast.runner.drain import folder_users
+from lab.soak_files import PLAIN, PROGRAM, SoakFile
 
 
 def design(edge: str = "") -> Design:
@@ -72,3 +74,9 @@ def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
         if (drain := made.components[each.client.component].drain) and drain(made.contexts[each.client], each.server)
     }
     assert drained == {("haproxy@a", "app"), ("haproxy@b", "app")}
+
+
+def test_only_the_application_beside_a_mount_loses_its_folder() -> None:
+    made = make_design(SoakFile(PLAIN, 3, PROGRAM, "postgres files").spec)
+    found = {member.host: users for member in made.members if (users := folder_users(made, member))}
+    assert found == {host: (Member("app", host),) for host in "abc"}

@@ -131,6 +131,7 @@ async def _client(door: HttpDoor, request: Request, path: str, record: Record, o
                 record.receipts[path].append(Receipt(name, sent_s, time.time(), note))
             except NOT_ACKNOWLEDGED as error:
                 record.refusals[f"{path}: {error}"] += 1
+                print(f"{time.strftime('%T', time.gmtime(sent_s))} {path}: {error}")
             if over.is_set():
                 return
             await asyncio.sleep(sent_s + EVERY_S - time.time())

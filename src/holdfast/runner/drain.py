@@ -2,12 +2,18 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 
+from holdfast.design.design import Design
 from holdfast.model.component import Drain
 from holdfast.model.member import Member
+from holdfast.model.probes import State
+from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
+from holdfast.runner.gate import observe_only
+from holdfast.wire.base import WireError
 
 COMMAND_TIMEOUT_S = 30.0
 
@@ -50,8 +56,38 @@ async def put_back(ctx: RunContext, member: Member) -> None:
 async def drained(ctx: RunContext, member: Member) -> AsyncIterator[None]:
     """Keep a member out of use for a while; it stays out when it did not become healthy. Raises RunError."""
     await take_out(ctx, member)
-    yield
+    async with AsyncExitStack() as stack:
+        for user in folder_users(ctx.design, member):
+            await stack.enter_async_context(_spared(ctx, user))
+        yield
     await put_back(ctx, member)
+
+
+def folder_users(design: Design, member: Member) -> tuple[Member, ...]:
+    """Return the members that lose a shared folder while this one, which mounts it, restarts."""
+    mounts = (each for each in design.bindings if isinstance(each.offer.terms, SharedFolderTerms))
+    return tuple(dict.fromkeys(each.client for each in mounts if each.server == member))
+
+
+@asynccontextmanager
+async def _spared(ctx: RunContext, member: Member) -> AsyncIterator[None]:
+    """Keep a member that does not change out of use, if another one can do its work.
+
+    Failures are ignored: a new edge host cannot drain yet, and a drain that stays shows in the status and expires.
+    """
+    peers = (Member(member.component, host.name) for host in ctx.design.contexts[member].peers)
+    readings = await observe_only(ctx, tuple(each for each in peers if each != member and drainers(ctx, each)))
+    stand_in = next((each for each, reading in readings.items() if reading.state is State.OK), None)
+    try:
+        if stand_in:
+            with suppress(RunError):
+                # A command that was killed may have left it drained.
+                await put_back(ctx, stand_in)
+                await take_out(ctx, member)
+        yield
+    finally:
+        with suppress(RunError, WireError):
+            await put_back(ctx, member)
 
 
 @asynccontextmanager
