@@ -76,7 +76,7 @@ def test_every_client_can_be_asked_to_drain_whatever_it_uses() -> None:
     assert drained == {("haproxy@a", "app"), ("haproxy@b", "app")}
 
 
-def test_only_the_application_beside_a_mount_loses_its_folder() -> None:
+def test_only_members_beside_a_mount_lose_its_folder() -> None:
     made = make_design(SoakFile(PLAIN, 3, PROGRAM, "postgres files").spec)
     found = {member.host: users for member in made.members if (users := folder_users(made, member))}
-    assert found == {host: (Member("app", host),) for host in "abc"}
+    assert found == {host: (Member("app", host), Member("restic", host)) for host in "abc"}
