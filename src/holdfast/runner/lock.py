@@ -6,7 +6,7 @@ import getpass
 import json
 import socket
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -42,8 +42,7 @@ async def locked(fleet: Fleet, command: str) -> AsyncIterator[dict[str, Data]]:
 
 @asynccontextmanager
 async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
-    over = asyncio.Event()
-    lines = wire.lines(agent.ARGV, _heartbeats(agent.payload("hold", {"owner": _owner(command)}), over))
+    lines = wire.lines(agent.ARGV, heartbeats(agent.payload("hold", {"owner": _owner(command)})))
     answer = agent.event_of(await anext(lines))["answer"]
     if not answer["held"]:
         await lines.aclose()
@@ -52,7 +51,6 @@ async def _held(host: str, wire: Wire, command: str) -> AsyncIterator[Data]:
         refuse_newer(host, answer.get("version", ""))
         yield answer["left"]
     finally:
-        over.set()
         await lines.aclose()
 
 
@@ -77,12 +75,12 @@ def measuring(cluster_file: Path, command: str) -> Iterator[None]:
         file.truncate(0)
 
 
-async def _heartbeats(first: bytes, over: asyncio.Event) -> AsyncIterator[bytes]:
+async def heartbeats(first: bytes = b"\n") -> AsyncIterator[bytes]:
+    """Yield the input of a command that holds a lock while it hears us: ``first``, then empty lines for ever."""
     yield first
-    while not over.is_set():
-        yield b"."
-        with suppress(TimeoutError):
-            await asyncio.wait_for(over.wait(), HEARTBEAT_S)
+    while True:
+        await asyncio.sleep(HEARTBEAT_S)
+        yield b"\n"
 
 
 def _owner(command: str) -> dict[str, str]:

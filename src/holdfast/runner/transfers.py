@@ -3,7 +3,6 @@
 Files pass through the operator's connections, so no host needs a key or an open port to another one's data.
 """
 
-import asyncio
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager
@@ -22,12 +21,13 @@ from holdfast.runner.acting import act_on_hosts
 from holdfast.runner.agent import AskError, Data
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
+from holdfast.runner.lock import heartbeats
 from holdfast.wire.base import Wire, WireError
 
 # Files are compacted or expire every few hours, not during each of so many short passes.
 PASSES = 5
 # A lock ends a minute after the operator fell silent.
-HOLD, HEARTBEAT_S = "echo locked; while read -r -t 60; do :; done", 5.0
+HOLD = "echo locked; while read -r -t 60; do :; done"
 TELL_EVERY_BYTES = 100_000_000
 AFTER_A_GAP = "Its backups may have a gap: run holdfast backup run after this apply"
 # Size and time by name.
@@ -65,17 +65,11 @@ class Store:
             return
         lock = ("runuser", "-u", self.history.user, "--", "flock", f"--timeout={DATA_TIMEOUT_S}", self.history.lock)
         try:
-            async with aclosing(self.wire.lines((*lock, "bash", "-c", HOLD), _heartbeats())) as lines:
+            async with aclosing(self.wire.lines((*lock, "bash", "-c", HOLD), heartbeats())) as lines:
                 await anext(lines)
                 yield
         except WireError as error:
             raise RunError(f"{self.history.lock} cannot be locked: {error}") from error
-
-
-async def _heartbeats() -> AsyncIterator[bytes]:
-    while True:
-        yield b"\n"
-        await asyncio.sleep(HEARTBEAT_S)
 
 
 async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
