@@ -31,3 +31,10 @@ def test_a_rollback_that_has_told_its_end_is_not_repeated(tmp_path: Path, monkey
     scene = killed(tmp_path, monkeypatch, "echo released.", "false")
     monkeypatch.setattr(Scene, "_survives", lambda *_: scene.operator.run("release", "rollback"))
     assert not scene.command("release", "rollback", usual_s=0)
+
+
+def test_a_failure_quotes_only_its_own_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    operator = killed(tmp_path, monkeypatch, "echo earlier", "echo why; false").operator
+    operator.run("plan")
+    with pytest.raises(SoakError, match=r"^holdfast apply ended with exit code 1:\nwhy$"):
+        operator.run("apply")

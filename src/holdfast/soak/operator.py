@@ -94,7 +94,7 @@ class Operator:
     def failure(self, words: tuple[str, ...], code: int | None) -> SoakError:
         """Return the error for the last command, with the end of what it said."""
         how = "did not end" if code is None else f"ended with exit code {code}"
-        return SoakError("\n".join((f"holdfast {' '.join(words)} {how}:", *self.log.read_text().splitlines()[-15:])))
+        return SoakError("\n".join((f"holdfast {' '.join(words)} {how}:", *self.last_output.splitlines()[1:][-15:])))
 
     def ask(self, *words: str) -> Done:
         """Give a command that changes nothing, and return how it ended. Raises SoakError if it does not."""
