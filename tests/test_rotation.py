@@ -61,6 +61,13 @@ def test_an_application_logs_in_to_a_database_that_is_one_phase_ahead(phases: li
             assert (user, password) in {(each["name"], each["password"]) for each in known}
 
 
+def test_replicas_are_let_in_before_a_commit_waits_for_them(phases: list[Values]) -> None:
+    wanted = [roles.Role(**each) for each in json.loads(phases[2]["/etc/patroni/roles.json"])["roles"]]
+    found = roles.Catalogue(False, {each.name: "" for each in wanted}, {"app": "app"}, [])
+    made = [(text.split('"')[1], is_local) for text, is_local in roles.changes(wanted, found)]
+    assert made == [("replicator", True), ("rewinder", True), ("app", False), ("app-rotation", False)]
+
+
 def test_nothing_old_is_left_but_the_key_of_the_backups(phases: list[Values]) -> None:
     before, after = phases[0], "".join(phases[-1].values())
     secret = {name: text for name, text in before.items() if name[0] != "/" and len(text) > 20 and "@@" not in text}

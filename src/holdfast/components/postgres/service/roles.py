@@ -182,13 +182,22 @@ def statements(role: Role, found: Catalogue) -> list[str]:
     return made
 
 
+def changes(roles: Sequence[Role], found: Catalogue) -> list[tuple[str, bool]]:
+    """Return all statements that are due, each with whether it must commit without a replica.
+
+    Replicas log in by the roles that have no database. After a failover in a rotation they may know only the new
+    password, and a commit that waited for them would never let them in.
+    """
+    made = [(text, not (role.database or role.acts_as)) for role in roles for text in statements(role, found)]
+    return made + [(removal(owner), False) for owner in retired(roles, found)]
+
+
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
     """Create what is missing. ``alone``: commits do not wait for a replica. Raises Failed."""
     found = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
     if not is_right(roles, found):
-        made = [text for role in roles for text in statements(role, found)]
-        for text in (*made, *map(removal, retired(roles, found))):
-            sql(facts, text, "-c synchronous_commit=local" if alone else "")
+        for text, is_local in changes(roles, found):
+            sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
 
 
 def main(path: str, verb: str, file: str) -> None:
