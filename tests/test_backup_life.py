@@ -264,3 +264,20 @@ def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None
     places = {"b": Archived(backup=NOON + 60), "c": Archived(backup=NOON - 60)}
     assert standing_failures(last, places, is_relieved=False) == {"c": "full"}
     assert not standing_failures(last, {}, is_relieved=True)
+
+
+def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    errors = ["WAL timeline 2 does not match pg_control timeline 1", "the second attempt"]
+
+    def refuse(*_: object) -> None:
+        raise Failed(errors.pop(0))
+
+    (tmp_path / "own").write_text("[shop]")
+    monkeypatch.setattr(backups, "OWN", tmp_path / "own")
+    monkeypatch.setattr(backups, "SPOOL", tmp_path)
+    monkeypatch.setattr(backups, "info", lambda *_: [{"archive": [{}]}])
+    monkeypatch.setattr(backups, "within_room", refuse)
+    with pytest.raises(Failed, match="the second attempt"):
+        backups.back_up("shop", 1, "full")

@@ -40,14 +40,15 @@ WAL_LOST_AFTER_S = 600.0
 NEEDED_AFTER_S = 2 * DAY_S
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
+# A new leader's control file names the old timeline until its first checkpoint. The refused backup has forced one.
+OLD_TIMELINE = "does not match pg_control timeline"
 # A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
-# arrives just now locks the repository for a moment. A new leader's control file names the old timeline until its
-# first checkpoint.
+# arrives just now locks the repository for a moment.
 NOT_OURS = (
     "unable to find primary cluster",
     "archive_mode must be enabled",
     "unable to acquire lock",
-    "does not match pg_control timeline",
+    OLD_TIMELINE,
 )
 
 
@@ -240,7 +241,7 @@ def back_up(stanza: str, number: int, kind: str) -> None:
             elif "timeout before standby" in str(error):
                 # `backup-standby=prefer` turns to the leader when no replica answers, but not when one lags.
                 argv = ("--backup-standby=n", *argv)
-            else:
+            elif OLD_TIMELINE not in str(error):
                 raise
             within_room(Path(file.name), stanza, number, *argv)
     print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
