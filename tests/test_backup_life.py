@@ -281,3 +281,11 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
     monkeypatch.setattr(backups, "within_room", refuse)
     with pytest.raises(Failed, match="the second attempt"):
         backups.back_up("shop", 1, "full")
+
+
+@pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])
+def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is_late: bool) -> None:
+    note = records.text(backups.Upkeep(NOON - WEEK_S, {"shop 1": backups.Progress(newest=NOON - WEEK_S)}))
+    said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
+    reason = read_backup(Output(0, said), {}).reason
+    assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)

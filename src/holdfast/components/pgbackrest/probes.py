@@ -7,7 +7,7 @@ from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
-from holdfast.model.site_state import STANDBY
+from holdfast.model.site_state import KEPT, STANDBY
 from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 from holdfast.model.templates import render
@@ -25,6 +25,7 @@ def probes(context: Context) -> tuple[Probe, ...]:
         databases=here(context),
         own=own,
         standby=STANDBY if context.spec.sites else "",
+        term=KEPT,
         note=NOTE,
         sent=SENT,
         proofs=PROOFS,

@@ -19,14 +19,14 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     found = {name: each for name, _, each in pairs}
     if output.exit_code or "clock now" not in found:
         return Reading(State.UNKNOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
-    now = int(found["clock now"])
+    now, switched = int(found["clock now"]), int(found.get("site switched", 0))
     note: Mapping[str, Any] = json.loads(found.get("upkeep note", "{}"))
     notes: Mapping[str, Any] = json.loads(found.get("proofs notes", "{}"))
     tests = [(f"of {name}", each) for name, every in notes.items() for each in every.values()]
     sent: Mapping[str, Any] = json.loads(found.get("upkeep sent", "{}"))
     faults = (
         *_archiving(found, now),
-        *(_backups(note, found["upkeep state"], now) if "upkeep state" in found else ()),
+        *(_backups(note, found["upkeep state"], now, switched) if "upkeep state" in found else ()),
         *status.failed_restore_tests(tests),
     )
     uploads = (status.state_fault(place, sent.get(number, {})) for number, place in places.items())
@@ -61,11 +61,13 @@ def _archiving(found: Mapping[str, str], now: int) -> Iterator[Warned]:
             yield from status.not_archived(f"WAL of {database}", where, float(since), now)
 
 
-def _backups(note: Mapping[str, Any], state: str, now: int) -> Iterator[Warned]:
+def _backups(note: Mapping[str, Any], state: str, now: int, switched: int) -> Iterator[Warned]:
     # The record is written at the end of a run, and a backup may take hours.
     busy = state in ("activating", "active")
     if not busy:
-        yield from status.stalled(note.get("at", 0), now)
+        # The timer does nothing at a standby site.
+        last_run = note.get("at", 0)
+        yield from status.stalled(last_run and max(last_run, switched), now)
     for name, each in note.get("kept", {}).items():
         subject = f"of {name.partition(' ')[0]}"
         if each["why"]:
@@ -73,6 +75,6 @@ def _backups(note: Mapping[str, Any], state: str, now: int) -> Iterator[Warned]:
         elif each.get("damaged"):
             what = f"backup {each['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{what}, and a new full one was made; remove it by expire --set"
-        else:
+        elif now - switched > status.STALLED_AFTER_S:
             # One that runs gets a day more: it may also hang.
             yield from status.overdue(subject, each["newest"], now - DAY_S * busy)
