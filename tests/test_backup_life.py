@@ -19,7 +19,9 @@ from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import backups
 from holdfast.components.restic.readings import read_files
+from holdfast.components.restic.service import backups as file_backups
 from holdfast.components.restic.service.progress import Progress as FilesProgress
+from holdfast.components.restic.service.settings import Repository, Settings
 from holdfast.host import commands, records, restore_tests, restored_copies
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import NO_REPOSITORY, RestoreTest, run_next
@@ -289,3 +291,28 @@ def test_a_site_is_not_late_for_the_time_when_it_stood_by(in_charge_s: float, is
     said = f"site switched={NOON - in_charge_s:.0f}\nupkeep state=inactive\nupkeep note={note}\nclock now={NOON:.0f}"
     reason = read_backup(Output(0, said), {}).reason
     assert ("timer has not run" in reason, "the newest backup" in reason) == (is_late, is_late)
+
+
+@pytest.mark.parametrize(
+    ("failures", "goes_away", "damaged"), [(1, False, [False]), (2, False, [True]), (2, True, [])]
+)
+def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failures: int, goes_away: bool, damaged: list[bool]
+) -> None:
+    samples = list[int]()
+
+    def check(_: Repository, sample: int) -> None:
+        samples.append(sample)
+        if len(samples) <= failures:
+            fail()
+
+    monkeypatch.setattr(file_backups, "CHECKS", tmp_path / "checks")
+    monkeypatch.setattr(file_backups, "settings", lambda: Settings("a", 7, (Repository("b", "", kept=True),), {}))
+    monkeypatch.setattr(file_backups, "exists", lambda _: fail() if samples and goes_away else True)
+    monkeypatch.setattr(file_backups, "check_data", check)
+    file_backups.verify_if_due()
+    assert [bool(each.why) for each in file_backups.read_checks().values()] == damaged
+    monkeypatch.setattr(file_backups, "time", SimpleNamespace(time=lambda: time.time() + DAY_S))
+    file_backups.verify_if_due()
+    assert not any(each.why for each in file_backups.read_checks().values())
+    assert len(set(samples)) == 1

@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S, is_due
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_due
 
 from .progress import ROOT
 from .repository import (
@@ -158,22 +158,28 @@ def read_checks() -> dict[str, RestoreTest]:
 
 
 def verify_if_due() -> None:
-    """Verify the repositories that this host keeps, once a week."""
+    """Verify the repositories that this host keeps: once a week, and daily after a failure."""
     for repository in (*settings().places, *settings().stores):
         previous = read_checks().get(repository.name, RestoreTest())
+        period_s = DAY_S if previous.why else WEEK_S
+        # The same sample until it passes: another one would hide the damage.
+        check = partial(verify, repository, int(previous.proven // WEEK_S))
         try:
-            if repository.kept and is_due(time.time(), previous.at, WEEK_S) and exists(repository):
-                result = attempt(partial(verify, repository), previous)
+            if repository.kept and is_due(time.time(), previous.at, period_s) and exists(repository):
+                result = attempt(check, previous)
+                # To restic, a lost connection or a prune in the middle looks like damage.
+                if result.why and not previous.why and exists(repository):
+                    result = attempt(check, previous)
                 records.write(CHECKS, read_checks() | {repository.name: result})
         except Failed as error:
             # Not damage: the backups report a repository that does not answer, and the next hour tries again.
             print(error)
 
 
-def verify(repository: Repository) -> str:
+def verify(repository: Repository, sample: int) -> str:
     """Check the data, and return the result in a word. Raises Failed."""
     try:
-        check_data(repository)
+        check_data(repository, sample)
     except Failed as error:
         raise Failed(f"restic check finds damage: {error}") from None
     return "verified"

@@ -36,6 +36,8 @@ VANISHED = "no such file or directory"
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # A backup waits while old ones are pruned. A restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
+# A check reads one of so many parts of an off-site repository.
+SAMPLES = 20
 
 
 class NoRepositoryError(Failed):
@@ -154,10 +156,11 @@ def exists(repository: Repository) -> bool:
     return True
 
 
-def check_data(repository: Repository) -> None:
-    """Compare the data with their checksums; off-site only a sample, as reading may cost money. Raises Failed."""
+def check_data(repository: Repository, sample: int = 0) -> None:
+    """Compare the data with their checksums; off-site only one sample, as reading may cost money. Raises Failed."""
+    subset = f"--read-data-subset={sample % SAMPLES + 1}/{SAMPLES}"
     # Others go on making backups meanwhile.
-    restic(repository, "check", "--no-lock", "--read-data" if repository.here else "--read-data-subset=5%")
+    restic(repository, "check", "--no-lock", "--read-data" if repository.here else subset)
 
 
 def lock_option(repository: Repository) -> str:
