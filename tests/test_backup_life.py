@@ -15,6 +15,7 @@ from holdfast.components.galera.readings import read_archive
 from holdfast.components.galera.service import archive, archive_progress
 from holdfast.components.galera.service.archive import standing_failures
 from holdfast.components.galera.service.archive_progress import Archived, BackupRun, Progress
+from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.galera.service.state import MemberState
 from holdfast.components.pgbackrest.readings import read_backup
 from holdfast.components.pgbackrest.service import backups
@@ -316,3 +317,15 @@ def test_only_a_check_that_fails_twice_in_a_repository_that_answers_is_damage(
     file_backups.verify_if_due()
     assert not any(each.why for each in file_backups.read_checks().values())
     assert len(set(samples)) == 1
+
+
+def test_before_a_restore_the_writer_archives_what_the_archivist_may_lack(
+    mariadb: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backup = Entry("b", "1", "all", "c", 1, 2, 1, 1, True, "one", after=5)
+    monkeypatch.setattr(archive, "read_catalog", lambda _: ((backup,), {}))
+    monkeypatch.setattr(archive, "state_of", lambda *_: MemberState("runs", "writer", cluster="one"))
+    monkeypatch.setattr(archive, "is_archivist", lambda *_: False)
+    for thorough in (False, True):
+        archive.list_repositories(mariadb, thorough=thorough)
+    assert mariadb.uploads == ["b"]

@@ -191,6 +191,9 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
         return tuple(one for each, output in zip(questions, said, strict=True) for one in each.read(output))
 
     answers, _ = await each_host(fleet, one)
+    if thorough and any(each.is_cut for answer in answers.values() for each in answer):
+        # One member may have listed a gap while another one was filling it.
+        answers, _ = await each_host(fleet, one)
     layers = {member.component: context.layer.name for member, context in design.contexts.items()}
     return tuple(
         replace(each, database=layers.get(each.database, each.database)) for each in merged(tuple(answers.values()))

@@ -26,7 +26,7 @@ from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, r
 from .catalog import Entry, is_cut, reach_of, restorable_until
 from .facts import DATA, SOCKET, USER, Facts, facts_for_root
 from .peers import state_of, states
-from .roles import archivist, takes_part
+from .roles import WRITER, archivist, takes_part
 from .state import MemberState
 from .store import ask, read_catalog, upload
 
@@ -212,7 +212,8 @@ def back_up_now(facts: Facts) -> None:
 def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]]:
     """Return what every repository has."""
     state, problems = state_of(facts, facts.own), {}
-    if thorough and is_archivist(facts, state):
+    # The writer too: after an SST the archivist lacks the binlog before it.
+    if thorough and (state.role == WRITER or is_archivist(facts, state)):
         problems = {name: each.why for name, each in archive_binlogs(facts, state.cluster, relist=True).items()}
     catalog, silent = read_catalog(facts)
     return [listing(name, catalog, (problems | silent).get(name, "")) for name in facts.places]
