@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, in_term
 from holdfast.components.postgres.service.recovery_target import their_timelines, timeline_at
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
@@ -14,6 +15,7 @@ from holdfast.design.transition import phases_of
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
 from holdfast.model.parts import File
 from holdfast.model.storage import repositories
+from holdfast.runner.site_switch import backup_starts
 from holdfast.runner.transition import read_layout, write_layout
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"
@@ -89,3 +91,15 @@ def test_a_new_standby_cannot_get_the_folder_of_a_removed_one(tmp_path: Path) ->
     for now in (alone, layout_of(third)):
         assert "`standby_number: 3`" in next(site_obstacles(now, second, frozenset()))
         assert not any(site_obstacles(now, third, frozenset()))
+
+
+@pytest.mark.parametrize("engine", ["postgres", "galera"])
+def test_a_switch_starts_a_unit_that_the_new_site_has(engine: str) -> None:
+    south = design(BOTH, engine).at("south")
+    ((member, argv),) = backup_starts(south).items()
+    assert f"/etc/systemd/system/{argv[-1]}" in [each.path for each in south.parts[member] if isinstance(each, File)]
+
+
+def test_a_failure_of_an_earlier_term_does_not_delay_the_first_backup() -> None:
+    last = Upkeep(10, {"shop 1": Progress("cut off", newest=5, again=70)})
+    assert (in_term(last, 9), in_term(last, 11)) == (last.kept, {"shop 1": Progress(newest=5)})

@@ -14,7 +14,7 @@ from holdfast.design.cluster_status import UNREACHABLE
 from holdfast.model.errors import UsageError
 from holdfast.runner import gate
 from holdfast.runner.errors import RunError
-from holdfast.runner.site_switch import keepers, switch
+from holdfast.runner.site_switch import backup_starts, keepers, start_backups, switch
 from holdfast.runner.transition import read_layout
 
 
@@ -49,4 +49,8 @@ def site_switch(
     operation = switch(design, to, bool(lost), readings, lambda name: milestones.setdefault(name, time.monotonic()))
     show_and_perform(replace(cluster, without=silent), operation, yes)
     say("since the command began: " + "; ".join(f"{at - begun:.1f} s {name}" for name, at in milestones.items()))
+    if backup_starts(site := design.at(to)):
+        late = asyncio.run(start_backups(site, cluster.connect, silent))
+        say(f"backups on {', '.join(late)} wait for their timers" if late else f"backups have started at {to}")
+        say("the earliest recovery target after the switch is the end of the first backup: see holdfast backup list")
     say(f"{to} is in charge; {other} follows by itself as soon as it can. Next: holdfast status")

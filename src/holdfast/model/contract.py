@@ -137,6 +137,7 @@ class BackupTasks:
     - ``back_up(contexts, asked)``: how the members of a component make backups now, if they make any; hosts that were
       left out on purpose are not among them, and a known leader is the first. ``prove(context, asked)``: restores one
       beside a database of this host, and reads it.
+    - ``start_due``: the command that starts the backups that are due, ahead of their timer. It does not wait.
     - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
     - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
     - ``dump(context, database, target, name)``: the command that prints one database of such a copy, as SQL.
@@ -150,6 +151,7 @@ class BackupTasks:
     inventory: Callable[[Context, bool, str], Inventory] | None = None
     back_up: Callable[[tuple[Context, ...], datetime], tuple[Task, ...]] | None = None
     prove: Callable[[Context, datetime], Task | None] | None = None
+    start_due: Callable[[Context], tuple[str, ...] | None] | None = None
     open_copy: Callable[[Context, str, tuple[str, ...], datetime], Copy | None] | None = None
     restore_part: Callable[[Context, str, tuple[str, ...], tuple[str, ...], datetime], Task | None] | None = None
     dump: Callable[[Context, str, tuple[str, ...], str], tuple[str, ...] | None] | None = None

@@ -11,10 +11,12 @@ from holdfast.model.probes import Reading, State
 from holdfast.model.site_state import Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
-from holdfast.runner.fleet import Fleet, observe
+from holdfast.runner.fleet import Connect, Fleet, connected, each_host, observe
 from holdfast.runner.operation import Operation
+from holdfast.wire.base import Wire
 
 Readings = Mapping[Member, Reading]
+START_TIMEOUT_S = 20.0
 _CACHES = "caches start empty, with the sessions and queued jobs in them"
 
 
@@ -73,6 +75,25 @@ def switch(
     )
     fence = (_fence(far, command(term), term, other),) if lost and far else ()
     return Operation(f"site switch {to}" + f" --lost {other}" * lost, (*fence, promote))
+
+
+def backup_starts(site: Design) -> dict[Member, tuple[str, ...]]:
+    """Return the commands that start the backups of a site that has taken over."""
+    able = ((each, site.components[each.component].backups.start_due) for each in site.members)
+    return {each: argv for each, make in able if make and (argv := make(site.contexts[each]))}
+
+
+async def start_backups(site: Design, connect: Connect, without: frozenset[str]) -> list[str]:
+    """Run those commands; return the hosts where that failed. The switch stands all the same."""
+    starts = backup_starts(site)
+
+    async def start(host: str, wire: Wire) -> bool:
+        said = [await wire.run(argv, timeout_s=START_TIMEOUT_S) for each, argv in starts.items() if each.host == host]
+        return not any(each.exit_code for each in said)
+
+    async with connected(site, connect, without) as fleet:
+        started, _ = await each_host(fleet, start)
+    return sorted({each.host for each in starts if not started.get(each.host)})
 
 
 def against_removal(design: Design, site: str, readings: Readings) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity
-from holdfast.components.galera.archive import back_up, dump, inventory, open_copy, prove, restore_part
+from holdfast.components.galera.archive import back_up, dump, inventory, open_copy, prove, restore_part, start_due
 from holdfast.components.galera.build import build, declare, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
@@ -34,7 +34,13 @@ component = Component(
         irreplaceable=irreplaceable,
     ),
     backups=BackupTasks(
-        inventory=inventory, back_up=back_up, prove=prove, open_copy=open_copy, restore_part=restore_part, dump=dump
+        inventory=inventory,
+        back_up=back_up,
+        prove=prove,
+        start_due=start_due,
+        open_copy=open_copy,
+        restore_part=restore_part,
+        dump=dump,
     ),
     recovery=Recovery(search=search, restore=restore),
     drills=Drills(faults=faults, watches=watches, milestones=MILESTONES),

@@ -106,6 +106,11 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     return (backup_task(one.member, tool("archive", "run"), what, why, asked),)
 
 
+def start_due(context: Context) -> tuple[str, ...] | None:
+    """Start the timer's unit now, if this host has it. The archivist goes on to a backup if one is due."""
+    return ("systemctl", "start", "--no-block", ARCHIVE_UNIT) if store_of(context) else None
+
+
 def prove(context: Context, asked: datetime) -> Task | None:
     """Restore a backup beside the database of this host, and read all of it."""
     if not store_of(context):

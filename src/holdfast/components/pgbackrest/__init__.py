@@ -6,7 +6,7 @@ from holdfast.components.pgbackrest.inventory import inventory
 from holdfast.components.pgbackrest.probes import probes
 from holdfast.components.pgbackrest.spec import check, files, place, places, weaknesses
 from holdfast.components.pgbackrest.state import state_copies
-from holdfast.components.pgbackrest.tasks import back_up, dump, open_copy, prove, restore_part
+from holdfast.components.pgbackrest.tasks import back_up, dump, open_copy, prove, restore_part, start_due
 from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
 from holdfast.model.storage import BackupOptions
 
@@ -28,6 +28,7 @@ component = Component(
         inventory=inventory,
         back_up=back_up,
         prove=prove,
+        start_due=start_due,
         open_copy=open_copy,
         restore_part=restore_part,
         dump=dump,

@@ -3,7 +3,7 @@
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from holdfast.components.pgbackrest.build import PROGRAM, here
+from holdfast.components.pgbackrest.build import PROGRAM, UPKEEP, here
 from holdfast.components.pgbackrest.spec import served
 from holdfast.model.backup import Copy
 from holdfast.model.backup_tasks import backup_task, open_copy_task, partial_restore_task, restore_test_task
@@ -20,6 +20,12 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
             what = f"full backup of every database to {' and '.join(each.place for each in own)}"
             tasks.append(backup_task(context.member, (PROGRAM, "run"), what, why, asked))
     return tuple(tasks)
+
+
+def start_due(context: Context) -> tuple[str, ...] | None:
+    """Start the timer's unit now, if this host has it."""
+    has_unit = served(context.spec, context.layer, context.host.name) and context.bound(WalTerms)
+    return ("systemctl", "start", "--no-block", UPKEEP) if has_unit else None
 
 
 def prove(context: Context, asked: datetime) -> Task | None:

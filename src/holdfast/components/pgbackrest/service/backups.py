@@ -95,12 +95,17 @@ def upkeep(schedule: str, term: str = "") -> None:
     limit_archives()
     with suppress(locks.Busy), locks.locked(LOCK, 0):
         upload_state()
-        before = records.read_or(Upkeep, UPKEEP, Upkeep()).kept
+        before = in_term(records.read_or(Upkeep, UPKEEP, Upkeep()), switched)
         found = {
             name: back_up_if_due(*each, schedule, before.get(name, Progress()), switched)
             for name, each in served().items()
         }
         records.write(UPKEEP, Upkeep(time.time(), found))
+
+
+def in_term(last: Upkeep, switched: float) -> dict[str, Progress]:
+    """Return the progress without the failures of an earlier term: its end may have cut a backup off."""
+    return {name: replace(each, why="", again=0) if last.at < switched else each for name, each in last.kept.items()}
 
 
 def served() -> dict[str, tuple[str, int]]:
@@ -142,7 +147,8 @@ def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, swi
         return replace(known, why="", newest=newest_end(made))
     found = try_backup(stanza, number, kind, known)
     if any(words in found.why for words in NOT_OURS):
-        return replace(found, why="")
+        # No pause: the timer may have come just before the promotion that `site switch` waits for.
+        return replace(found, why="", again=0)
     return found if found.why else verify_if_due(stanza, number, found)
 
 
