@@ -1,5 +1,6 @@
 """Off-site backups with two sites: who writes where, and which timeline a restore follows."""
 
+import json
 import re
 from pathlib import Path
 
@@ -13,10 +14,12 @@ from holdfast.design.parse import parse
 from holdfast.design.site_transition import removal_of, site_obstacles, survivor
 from holdfast.design.transition import phases_of
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
+from holdfast.model.backup import Backup, Backups, time_of
 from holdfast.model.parts import File
 from holdfast.model.storage import repositories
 from holdfast.runner.site_switch import backup_starts
 from holdfast.runner.transition import read_layout, write_layout
+from holdfast.soak.steps import not_backed_up
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"
 SOUTH = "site_number: 2\nhosts: {z: 10.1.0.1}"
@@ -103,3 +106,11 @@ def test_a_switch_starts_a_unit_that_the_new_site_has(engine: str) -> None:
 def test_a_failure_of_an_earlier_term_does_not_delay_the_first_backup() -> None:
     last = Upkeep(10, {"shop 1": Progress("cut off", newest=5, again=70)})
     assert (in_term(last, 9), in_term(last, 11)) == (last.kept, {"shop 1": Progress(newest=5)})
+
+
+def test_the_soak_waits_for_a_new_backup_in_every_repository() -> None:
+    old, new = (Backup("", "full", time_of(at), time_of(at), 1, 1) for at in (10, 30))
+    kept = (Backups("db", "a", (old, new)), Backups("db", "b", (old,)), Backups("db", "c"), Backups("files", "a"))
+    listing = json.dumps({"backups": [each.as_json() for each in kept]})
+    assert not_backed_up(listing, {"db"}, 20) == ["db on b", "db on c"]
+    assert not_backed_up("", {"db"}, 20) == ["db"]

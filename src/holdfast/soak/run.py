@@ -11,7 +11,7 @@ from holdfast.soak.ledger import Ledger
 from holdfast.soak.operator import Operator
 from holdfast.soak.plan import Step
 from holdfast.soak.scene import Scene
-from holdfast.soak.steps import ACTS, back_up_after_switch
+from holdfast.soak.steps import ACTS
 from holdfast.soak.till_source import till_runtime, write_source
 
 BLACKOUT_EVERY = 10
@@ -31,7 +31,6 @@ def run_soak(operator: Operator, steps: Sequence[Step], say: Callable[[str], Non
                 judge(operator, ledger)
                 if step.number % BLACKOUT_EVERY == 0 or step is steps[-1]:
                     _check_growth(scene, first)
-                    back_up_after_switch(scene)
                     scene.notes.append("then all hosts lost power")
                     _black_out(operator, ledger)
             except SoakError as error:

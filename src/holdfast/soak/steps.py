@@ -1,5 +1,6 @@
 """What each kind of step does to the cluster. All raise SoakError."""
 
+import json
 import math
 import secrets
 import shutil
@@ -11,12 +12,12 @@ from pathlib import Path
 
 import holdfast
 from holdfast.host import files
-from holdfast.host.waiting import holds_within
+from holdfast.host.waiting import holds_within, polls
 from holdfast.lab import disk
 from holdfast.lab.lab import Lab
 from holdfast.lab.processes import directory
 from holdfast.model.errors import Exit
-from holdfast.model.site_state import KEPT, UNTIL
+from holdfast.model.site_state import UNTIL
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
@@ -93,19 +94,8 @@ def _backup(scene: Scene) -> None:
     scene.operator.run("backup", "check")
 
 
-def back_up_after_switch(scene: Scene) -> None:
-    """A site can restore nothing between taking over and its next backup, which its timers begin within a minute."""
-    operator = scene.operator
-    if operator.spec.sites and operator.spec.of_kind("backup"):
-        switched_s = min(float(operator.shell(host, 'stat -c %Y "$1"', KEPT)) for host in operator.hosts)
-        if time.time() - switched_s < FIRST_BACKUP_S:
-            scene.notes.append("with a backup in the new term")
-            operator.run("backup", "run", "-y")
-
-
 def _restore(scene: Scene) -> None:
     ledger, till = scene.ledger, scene.till
-    back_up_after_switch(scene)
     # The binlog knows whole seconds only.
     to_s = math.ceil(time.time())
     time.sleep(1)
@@ -167,6 +157,30 @@ def _sites(operator: Operator) -> tuple[str, str]:
     return in_charge, next(each.name for each in operator.spec.sites if each.name != in_charge)
 
 
+def _wait_for_backups(scene: Scene, since_s: float) -> None:
+    """A site that has taken over must back up every database to every repository by itself."""
+    spec = scene.operator.spec
+    if not spec.of_kind("backup"):
+        return
+    databases = {each.name for each in spec.of_kind("database")}
+    for waited_s in polls(FIRST_BACKUP_S, 3.0):
+        listing = scene.operator.ask("backup", "list", "-o", "json").stdout
+        if not (lacking := not_backed_up(listing, databases, since_s)):
+            scene.notes.append(f"waited {waited_s:.0f} s for the first backup")
+            return
+    raise SoakError(f"{FIRST_BACKUP_S:.0f} s after the switch there is no new backup of {', '.join(lacking)}")
+
+
+def not_backed_up(listing: str, databases: set[str], since_s: float) -> list[str]:
+    """Return what has no backup since a time, by the JSON of ``holdfast backup list``."""
+    found = [each for each in json.loads(listing or "{}").get("backups", ()) if each["database"] in databases]
+    return sorted(databases - {each["database"] for each in found}) + [
+        f"{each['database']} on {each['place']}"
+        for each in found
+        if all(datetime.fromisoformat(one["ended"]).timestamp() < since_s for one in each["backups"])
+    ]
+
+
 def _lead_with_quorum(scene: Scene) -> None:
     """A small second site has no host to spare, so the first one takes over for a step that needs one."""
     operator = scene.operator
@@ -174,14 +188,17 @@ def _lead_with_quorum(scene: Scene) -> None:
         in_charge, other = _sites(operator)
         if len(operator.spec.at(in_charge).hosts) < 3:
             scene.notes.append(f"after a switch to {other}")
+            begun_s = time.time()
             operator.run("site", "switch", other, "-y")
             operator.complaints()
+            _wait_for_backups(scene, begun_s)
 
 
 def _site_switch(scene: Scene) -> None:
-    _, other = _sites(scene.operator)
+    (_, other), begun_s = _sites(scene.operator), time.time()
     scene.command("site", "switch", other, "-y", usual_s=8)
     _expect("the site in charge", _sites(scene.operator)[0], other)
+    _wait_for_backups(scene, begun_s)
 
 
 def _site_loss(scene: Scene) -> None:
@@ -202,6 +219,7 @@ def _site_loss(scene: Scene) -> None:
     replace(scene, lost=frozenset(hosts)).command("site", "switch", other, "--lost", lost, "-y", usual_s=15)
     ledger.wait_until_served()
     operator.lab().power_on(*hosts)
+    _wait_for_backups(scene, cut_s)
 
 
 def _staging(scene: Scene) -> None:
