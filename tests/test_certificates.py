@@ -179,6 +179,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made = Host(tmp_path)
     ledger, folder = tmp_path / "state" / "ledger.json", tmp_path / "state" / "certificates"
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
+    monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", tmp_path / "act.lock")
     monkeypatch.setattr(stored, "FOLDER", folder)
     monkeypatch.setattr(act, "settle_units", lambda ledger, *_: ledger["owed"].clear())
     for name, path in {

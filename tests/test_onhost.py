@@ -30,9 +30,9 @@ USER, GROUP = getpass.getuser(), grp.getgrgid(os.getgid()).gr_name
 def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "state" / "ledger.json"
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", path)
+    monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", tmp_path / "act.lock")
     monkeypatch.setattr(act, "FORMER", tmp_path / "former")
-    # Units are systemd's business; here only that they would be asked is of interest.
-    monkeypatch.setattr(act, "settle_units", lambda ledger, *_: write_ledger(ledger))
+    monkeypatch.setattr(act, "settle_units", lambda ledger, *_: write_ledger(ledger))  # Units are systemd's business.
     return path
 
 
@@ -327,6 +327,7 @@ class Systemd:
         self.state = DOWN
         monkeypatch.undo()
         monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)
+        monkeypatch.setattr("holdfast.runner.onhost.turn.LOCK", ledger.with_name("act.lock"))
         monkeypatch.setattr(act, "unit_states", lambda names: dict.fromkeys(names, self.state))
         monkeypatch.setattr(act, "must", self.remember)
         monkeypatch.setattr(act, "run", self.remember)

@@ -16,6 +16,7 @@ from holdfast.runner.onhost.processes import TIMED_OUT, ask, must, run
 from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.reserve import make_room
 from holdfast.runner.onhost.systemd import unit_states
+from holdfast.runner.onhost.turn import in_turn
 from holdfast.runner.onhost.users import gid, is_free, lacks_group, uid
 
 # An engine may start a server of its own to try its files.
@@ -27,6 +28,7 @@ UNIT_FILES = "/etc/systemd/system/"
 KINDS = ("file", "package", "user", "directory", "certificate", "once", "link", "unit", "step")
 
 
+@in_turn()
 def answer(request: Data) -> Data:
     """Bring parts about, member by member; every event is told. Raises Failed at the first part that fails.
 

@@ -9,6 +9,7 @@ from holdfast.runner.onhost.act import FORMER, UNIT_FILES
 from holdfast.runner.onhost.processes import ask, must, run
 from holdfast.runner.onhost.protocol import Data
 from holdfast.runner.onhost.systemd import unit_states
+from holdfast.runner.onhost.turn import in_turn
 
 # Programs and releases: nothing there is anybody else's.
 OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
@@ -16,6 +17,7 @@ OWN_FOLDERS = (Path("/usr/local/lib/holdfast"), Path("/opt/holdfast"))
 STOP_TIMEOUT_S = 900
 
 
+@in_turn()
 def answer(request: Data) -> Data:
     """Stop one ``member``, or else clear the server; return the files that are ``left``. Raises Failed."""
     ledger = read_ledger()
