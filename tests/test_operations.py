@@ -5,10 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.cli.switchover import due_switchover
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.lock import LockedError, measuring
-from holdfast.runner.operation import Operation, switchover_of
+from holdfast.runner.operation import Operation
 from holdfast.runner.runs import past_runs
 from holdfast.wire.base import WireError
 from test_converge import Lab
@@ -24,8 +25,7 @@ def lab(tmp_path: Path) -> Lab:
 def switchover(lab: Lab, to_host: str = "") -> Operation:
     """The switchover as it would be shown now."""
     cluster = lab.cluster()
-    readings = asyncio.run(cluster.observe(cluster.design.of("store")))
-    return switchover_of(cluster.design, "store", to_host, readings)
+    return asyncio.run(due_switchover(cluster, cluster.design.of("store"), to_host))
 
 
 def carry_out(lab: Lab, operation: Operation) -> None:
@@ -65,6 +65,18 @@ def test_a_task_outlives_the_connection_and_the_same_command_follows_it_to_its_e
     assert a.done == ["switch "]
     assert any("it is still running: the lead moves" in text for text in lab.told)
     lab.apply()
+
+
+def test_a_switchover_that_is_repeated_during_the_election_follows_the_first(lab: Lab) -> None:
+    a = lab.machines["a"]
+    a.loses_operator = True
+    with pytest.raises(WireError):
+        carry_out(lab, switchover(lab))
+    a.loses_operator = False
+    lab.roles(a="replica")
+    assert switchover(lab).steps == ()
+    assert a.done == ["switch "]
+    assert any("it is still running: the lead moves" in text for text in lab.told)
 
 
 def test_a_task_that_failed_says_why(lab: Lab) -> None:

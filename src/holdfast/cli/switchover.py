@@ -9,10 +9,13 @@ from holdfast.cli.changes import perform
 from holdfast.cli.common import CLUSTER_FILE, FileOption, TimeoutOption, cluster_of, open_design, site_in_charge
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
+from holdfast.model.member import Member
 from holdfast.runner import gate
+from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.gate import in_roles
-from holdfast.runner.operation import switchover_of
+from holdfast.runner.lock import locked
+from holdfast.runner.operation import Operation, switchover_command, switchover_of
 from holdfast.views.changes import step_lines
 
 
@@ -33,13 +36,32 @@ def switchover(
     if to and to not in hosts:
         where = site and f"at {site}, which is in charge, "
         raise RunError(f"{where}{component} does not run on {to}; it runs on {', '.join(hosts)}")
-    operation = switchover_of(design, component, to, asyncio.run(cluster.observe(members)))
+    operation = asyncio.run(due_switchover(cluster, members, to))
     for step in operation.steps:
         show(step_lines(step))
     if operation.steps:
         perform(cluster, operation, yes)
     now = in_roles(asyncio.run(cluster.observe(members)), design.components[component].leading.roles)
     say(f"{', '.join(member.name for member in now) or 'nobody'} leads now. Next: holdfast status")
+
+
+async def due_switchover(cluster: Cluster, members: tuple[Member, ...], to: str) -> Operation:
+    """Return what is left to do. If nobody leads because of an interrupted run, that is followed to its end.
+
+    Raises RunError, LockedError, UnreachableError.
+    """
+    design, component = cluster.design, members[0].component
+    readings = await cluster.observe(members)
+    if not in_roles(readings, design.components[component].leading.roles):
+        rest = Operation(switchover_command(design.contexts[members[0]].layer.name, to), ())
+        async with cluster.connected() as fleet, locked(fleet, rest.command) as left:
+            is_running = bool(left)
+        if is_running:
+            await cluster.carry_out(rest)
+            return rest
+        # It may have ended just now.
+        readings = await cluster.observe(members)
+    return switchover_of(design, component, to, readings)
 
 
 def _leading_engine(design: Design, layer: str) -> str:

@@ -84,9 +84,13 @@ def switchover_of(design: Design, component: str, to_host: str, readings: Mappin
     if engine.leading.switchover is None or not leading:
         raise RunError(f"{component} has no {' or '.join(engine.leading.roles)} at present; nothing to switch over")
     context = design.contexts[leading[0]]
-    target = ("--to", to_host) if to_host else ()
     steps = () if context.host.name == to_host else (engine.leading.switchover(context, to_host),)
-    return Operation(" ".join(("switchover", "--layer", context.layer.name, *target)), steps)
+    return Operation(switchover_command(context.layer.name, to_host), steps)
+
+
+def switchover_command(layer: str, to_host: str) -> str:
+    """Return the words by which a second run finds a switchover."""
+    return f"switchover --layer {layer}" + (to_host and f" --to {to_host}")
 
 
 def back_up(
