@@ -15,7 +15,8 @@ from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.runner.errors import RunError
 from holdfast.wire.base import Address
-from holdfast.wire.ssh import HostKey, KnownKeys
+from holdfast.wire.known_keys import KnownKeys
+from holdfast.wire.ssh import HostKey
 from house import ROOT
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}

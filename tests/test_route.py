@@ -15,6 +15,7 @@ from holdfast.model.errors import UsageError
 from holdfast.wire import ssh
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
+from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.route import Route, route_to
 
 KEY = asyncssh.generate_private_key("ssh-ed25519")
@@ -133,7 +134,7 @@ async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> 
 @pytest.mark.slow
 @pytest.mark.parametrize("config", ["", f"ProxyCommand {sys.executable} ~/relay.py %h %p"], ids=["direct", "proxy"])
 def test_a_pinned_key_outranks_the_one_seen_before(tmp_path: Path, config: str) -> None:
-    known = ssh.KnownKeys(tmp_path / ".holdfast/known_hosts.json")
+    known = KnownKeys(tmp_path / ".holdfast/known_hosts.json")
     known.learn("10.0.0.2", "ssh-ed25519 former")
     with pytest.raises(WireError, match="not the one seen before"):
         asyncio.run(log_in(tmp_path, config))
@@ -160,7 +161,7 @@ def test_a_lab_sends_no_visitors_to_real_servers(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_an_rsa_key_that_was_seen_before_is_still_good(tmp_path: Path) -> None:
-    known = ssh.KnownKeys(tmp_path / ".holdfast/known_hosts.json")
+    known = KnownKeys(tmp_path / ".holdfast/known_hosts.json")
     known.learn("10.0.0.2", RSA.export_public_key().decode().strip())
     asyncio.run(log_in(tmp_path, ""))
 

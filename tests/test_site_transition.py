@@ -18,6 +18,7 @@ from holdfast.design.transition import obstacles, phases_of, sentences
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import read_layout, write_layout
+from holdfast.wire.known_keys import KnownKeys
 from test_sites import spec_of
 
 pytestmark = pytest.mark.slow
@@ -131,6 +132,15 @@ def test_the_layout_of_an_earlier_version_is_renewed_though_no_server_changes(tm
         write_layout(tmp_path, replace(layout_of(design("az")), standby=standby))
         moves = asyncio.run(transition_to(design("az"), tmp_path, frozenset(), nobody).checked(Fleet({}, {}), {}))
         assert bool(moves) != bool(standby)
+
+
+def test_only_the_key_of_a_host_that_has_left_is_forgotten(tmp_path: Path) -> None:
+    known, before = KnownKeys(tmp_path / "known_hosts.json"), layout_of(design("abcz"))
+    for host in before.hosts:
+        known.learn(host.address, "old")
+    for layout in (before, layout_of(design("az"))):
+        write_layout(tmp_path, layout)
+    assert [host.name for host in before.hosts if known.accepts(host.address, "new")] == ["b", "c"]
 
 
 def test_a_host_that_missed_a_change_is_outdated_until_an_apply_reaches_it(tmp_path: Path) -> None:

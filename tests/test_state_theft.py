@@ -15,7 +15,7 @@ from holdfast.design.load import load
 from holdfast.model.errors import Exit
 from holdfast.runner.releases import Releases, packed
 from holdfast.wire.base import Address, Wire, WireError
-from holdfast.wire.ssh import KnownKeys
+from holdfast.wire.known_keys import KnownKeys
 from machine import Data
 from test_state import ELSEWHERE, KEY, another, recovery_key
 

@@ -17,7 +17,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
 from holdfast.runner.state import KEY_VARIABLE, WrongKeyError, pull_from_folder
 from holdfast.runner.vault import Vault
-from holdfast.wire.ssh import KnownKeys
+from holdfast.wire.known_keys import KnownKeys
 
 HOST_KEYS_VARIABLE = "HOLDFAST_HOST_KEYS"
 

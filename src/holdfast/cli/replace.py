@@ -26,7 +26,8 @@ from holdfast.runner.errors import RunError
 from holdfast.runner.transition import forget_layout
 from holdfast.runner.vault import Vault
 from holdfast.wire.base import Address
-from holdfast.wire.ssh import HostKey, KnownKeys, shown_key
+from holdfast.wire.known_keys import KnownKeys
+from holdfast.wire.ssh import HostKey, shown_key
 
 
 def replace(

@@ -36,10 +36,10 @@ KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 LAYOUT = "layout.json"
 # So many of the last runs come along with their plans and journals.
 RUNS = 200
-_HOST_KEYS = "known_hosts.json"
-_TOP = (VAULT, _HOST_KEYS, "ca.crt", LAYOUT, STAMP)
+HOST_KEYS = "known_hosts.json"
+_TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, STAMP)
 # All servers are new ones after a fire: the host keys of those before would keep everybody out.
-_OF_LOST_SERVERS = (_HOST_KEYS, LAYOUT)
+_OF_LOST_SERVERS = (HOST_KEYS, LAYOUT)
 
 
 class NoStateError(RunError):

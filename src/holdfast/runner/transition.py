@@ -34,8 +34,9 @@ from holdfast.runner.mail import stranded
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
 from holdfast.runner.site_switch import stands_by
-from holdfast.runner.state import LAYOUT
+from holdfast.runner.state import HOST_KEYS, LAYOUT
 from holdfast.wire.base import Wire, WireError
+from holdfast.wire.known_keys import KnownKeys
 
 # Opens a wire to a host that the file no longer has.
 Reach = Callable[[Host], Awaitable[Wire]]
@@ -56,6 +57,9 @@ def write_layout(folder: Path, layout: Layout) -> None:
     """Write the layout atomically. It inherits ``last_folder``, which no cluster file tells. Raises RunError."""
     if former := read_layout(folder):
         layout = replace(layout, last_folder=max(layout.last_folder, former.last_folder))
+        # A host that has left comes back reinstalled, or its address goes to another machine.
+        for address in {host.address for host in former.hosts} - {host.address for host in layout.hosts}:
+            KnownKeys(folder / HOST_KEYS).forget(address)
     files.replace(folder.resolve() / LAYOUT, json.dumps(layout.as_json(), indent=1, sort_keys=True) + "\n", 0o600)
 
 

@@ -2,19 +2,17 @@
 
 import asyncio
 import contextlib
-import json
 import shlex
 import socket
 from base64 import b64decode
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
-from holdfast.host import files
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, WireError
 from holdfast.wire.client import asyncssh
+from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.route import ProxyError, Route, dialled, identity_files, route_to
 
 LOGIN_TIMEOUT_S = 15.0
@@ -34,40 +32,6 @@ class HostKey:
 
     line: str
     fingerprint: str
-
-
-class KnownKeys:
-    """Host keys by address: accepted when first seen, refused when changed (as OpenSSH's accept-new)."""
-
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def accepts(self, address: str, key: str) -> bool:
-        """Return whether a machine's key is the known one; a first key is written down."""
-        known = self._read()
-        if address not in known:
-            self._write(known | {address: key})
-            return True
-        return known[address] == key
-
-    def get(self, address: str) -> str:
-        """Return the key seen before at an address; "" for none."""
-        return self._read().get(address, "")
-
-    def learn(self, address: str, key: str) -> None:
-        """Remember a machine's key in the place of the one seen before."""
-        self._write(self._read() | {address: key})
-
-    def _write(self, known: dict[str, str]) -> None:
-        self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        files.replace(self._path.resolve(), json.dumps(known, indent=1, sort_keys=True) + "\n")
-
-    def _read(self) -> dict[str, str]:
-        try:
-            found: dict[str, str] = json.loads(self._path.read_text())
-        except FileNotFoundError:
-            return {}
-        return found
 
 
 class _Client(asyncssh.SSHClient):
