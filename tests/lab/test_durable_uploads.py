@@ -26,6 +26,17 @@ lose_gfid() {{ lose_handle "$1"; setfattr -h -x trusted.gfid "$1"; }}
 lose() {{ lose_handle "$1"; rm -r "$1"; }}
 change() {{ printf "$2" | dd of="$1" conv=notrunc status=none; }}
 """
+# As PHP does: it trusts write(), and ignores what close() says.
+WRITE_ON_CUE = f"""
+import os
+file = os.open("{FOLDER}/cut-off", os.O_WRONLY | os.O_CREAT, 0o600)
+print("open", flush=True)
+input()
+try:
+    print("acknowledged", os.write(file, b"x" * 1000))
+except OSError:
+    print("refused")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -63,6 +74,22 @@ def test_no_upload_is_lost_with_all_servers(site: LabCluster, count: int) -> Non
     assert uploads_lost_in_a_cut(site, f"of{count}", count) == []
     a, b, c = copies(site)
     assert a == b == c
+
+
+def test_a_write_without_quorum_fails_before_the_file_is_closed(site: LabCluster) -> None:
+    argv = site.lab.shell_argv("a", ("runuser", "-u", "app", "--", "python3", "-c", WRITE_ON_CUE))
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        assert process.stdout.readline() == "open\n"
+        site.lab.power_off("b", "c")
+        try:
+            said, _ = process.communicate("\n", timeout=60)
+        finally:
+            site.lab.power_on("b", "c")
+    site.ready()
+    sizes = [int(site.inside(host, "stat", "--format=%s", f"{COPY}/cut-off")) for host in site.hosts]
+    as_application(site, "rm cut-off")
+    assert said == "refused\n", f"the bricks have {sizes} bytes"
 
 
 def test_copies_are_compared_and_healed_after_an_unclean_stop(site: LabCluster, measured: Measured) -> None:
