@@ -9,6 +9,7 @@ import pytest
 from holdfast.components.gluster.build import SCRUB
 from holdfast.components.gluster.service.comparison import HEAL_TIMEOUT_S
 from lab.cluster import LabCluster, describe, own_cluster
+from lab.edges import seconds_until
 from lab.measurements import Measured
 from lab.test_shared_folders import COPY, FOLDER, SPEC, UPLOAD
 
@@ -74,6 +75,18 @@ def test_no_upload_is_lost_with_all_servers(site: LabCluster, count: int) -> Non
     assert uploads_lost_in_a_cut(site, f"of{count}", count) == []
     a, b, c = copies(site)
     assert a == b == c
+
+
+def test_apply_turns_write_behind_off_in_mounted_folders(site: LabCluster) -> None:
+    def writes_behind() -> list[bool]:
+        graph = "/srv/files/uploads/.meta/graphs/active/"
+        return ["uploads-write-behind" in site.inside(host, "ls", graph) for host in site.hosts]
+
+    site.inside("a", "gluster", "--mode=script", "volume", "set", "uploads", "performance.write-behind", "on")
+    seconds_until(lambda: all(writes_behind()))
+    site.holdfast("apply", "-y")
+    seconds_until(lambda: not any(writes_behind()))
+    site.ready()
 
 
 def test_a_write_without_quorum_fails_before_the_file_is_closed(site: LabCluster) -> None:

@@ -60,8 +60,8 @@ OPTIONS = {
     "cluster.heal-timeout": "10",
     # So long all wait for a server that says nothing; the default is 42 s.
     "network.ping-timeout": "3",
-    # Who closes a file knows that it is on the disks of all servers. Programs for uploads ask for no more.
-    "performance.flush-behind": "off",
+    # With it, only close() reports a write that failed, and PHP ignores what close() says.
+    "performance.write-behind": "off",
     # Servers tell clients of a change, so a file that was read before is opened without asking any server.
     "features.cache-invalidation": "on",
     "features.cache-invalidation-timeout": "600",
@@ -77,7 +77,7 @@ OPTIONS = {
     "server.tcp-user-timeout": "5",
 }
 # With these on, whoever gets a lock may not see what the last holder wrote.
-CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "write-behind", "open-behind"))
+CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
