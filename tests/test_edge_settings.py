@@ -131,6 +131,11 @@ def test_the_proxy_protocol_has_ports_of_its_own_for_trusted_proxies_only() -> N
     assert opened == ["ip saddr 10.5.0.9/32", "ip6 saddr 2001:db8::/32"]
 
 
+def test_a_restart_holds_connections_to_the_proxy_ports_too() -> None:
+    made = design("proxy_protocol: true, trusted_proxies: [10.5.0.9]")
+    assert "{ 443, 80, 7443, 7080 }" in file(made, "/etc/nginx/holdfast/restart.nft")
+
+
 def test_behind_a_tcp_balancer_no_header_of_a_visitor_is_believed() -> None:
     text = conf("proxy_protocol: true, trusted_proxies: [10.5.0.9]")
     assert re.findall(r"real_ip_header (\S+);", text) == ["proxy_protocol"]

@@ -78,10 +78,10 @@ def test_the_edge_starts_on_a_host_with_ipv6_switched_off(edges: LabCluster) -> 
 
 
 def test_a_restart_refuses_no_connection(edges: LabCluster) -> None:
-    for _ in range(3):
+    for port in (443, 80, 7443, 7080):
         with subprocess.Popen(edges.lab.shell_argv("a", ("systemctl", "restart", "nginx"))) as restart:
             while restart.poll() is None:
-                socket.create_connection((A, 443), 10).close()
+                socket.create_connection((A, port), 10).close()
                 time.sleep(0.005)
         assert restart.returncode == 0
 

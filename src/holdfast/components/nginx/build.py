@@ -106,7 +106,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
-        File(RESTART, render(__package__, "restart.nft.j2", ports=(HTTPS_PORT, HTTP_PORT))),
+        File(RESTART, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options))),
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),

@@ -41,6 +41,11 @@ def _tls(options: NginxOptions) -> tuple[str, ...]:
     return (f"{HTTPS_PORT} ssl", *((f"{PROXY_HTTPS_PORT} ssl proxy_protocol",) if options.proxy_protocol else ()))
 
 
+def public_ports(options: NginxOptions) -> tuple[int, ...]:
+    """Return all ports at which visitors come in."""
+    return (HTTPS_PORT, HTTP_PORT, *(each.port for each in admissions(options)))
+
+
 def admissions(options: NginxOptions) -> tuple[Admission, ...]:
     """Return the ports for the PROXY protocol. A port with it takes nothing else, so 443 and 80 stay without."""
     ports = (PROXY_HTTPS_PORT, PROXY_HTTP_PORT) if options.proxy_protocol else ()
