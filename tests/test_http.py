@@ -1,6 +1,7 @@
 """The HTTP door tells requests that were never sent from those that nobody answered."""
 
 import asyncio
+import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -51,6 +52,16 @@ def test_a_closed_port_is_not_sent() -> None:
 
     with pytest.raises(NotSentError):
         asyncio.run(gone())
+
+
+def test_a_dropped_syn_is_told_from_a_missing_answer() -> None:
+    # The first connection fills the backlog.
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as full,
+        socket.create_connection(full.getsockname()),
+        pytest.raises(UnansweredError, match="no connection within 1 s"),
+    ):
+        asyncio.run(ask(f"http://127.0.0.1:{full.getsockname()[1]}", timeout_s=10))
 
 
 def test_a_hang_up_and_a_silence_are_unanswered() -> None:

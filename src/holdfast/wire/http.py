@@ -95,6 +95,8 @@ class HttpDoor:
                 ):
                     body = await got.read()
             except TimeoutError as error:
+                if isinstance(translated(error), NotSentError):
+                    raise UnansweredError(f"no connection within {self.connect_timeout_s:g} s") from error
                 raise UnansweredError(f"no answer within {timeout_s:g} s") from error
             except Exception as error:
                 if (known := translated(error)) is None:
