@@ -26,7 +26,7 @@ from holdfast.lab.processes import directory
 from holdfast.model.warnings import GRAVE
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault
 from holdfast.views.symbols import LEADING_ROLES
-from lab.customers import Customers
+from lab.customers import HASTY_S, Customers
 from lab.traces import traces
 
 ROOT = Path(__file__).parents[2]
@@ -236,9 +236,11 @@ class LabCluster:
         if self.holdfast("apply", "-y", expect=None).returncode:
             self.holdfast("apply", "-y")
 
-    def customers(self, reads_per_s: float = 20.0, writes_per_s: float = 5.0) -> Customers:
+    def customers(
+        self, reads_per_s: float = 20.0, writes_per_s: float = 5.0, connect_timeout_s: float = HASTY_S
+    ) -> Customers:
         """Return customers that are not yet in the shop: a context manager."""
-        return Customers(f"https://{self.vip}", self.authority, reads_per_s, writes_per_s)
+        return Customers(f"https://{self.vip}", self.authority, reads_per_s, writes_per_s, "", connect_timeout_s)
 
     def evidence(self) -> str:
         """The status, the last journal lines of members that are not healthy, and whom routers last took out."""

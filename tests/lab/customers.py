@@ -25,6 +25,9 @@ T = TypeVar("T")
 CALM_GAP_S = 0.75
 # Customers who come later than this were starved by this computer.
 LATE_S = 0.25
+# Connect timeouts. The first ends just before a dropped SYN is sent again. The second outlasts a restart of the edge,
+# which drops SYNs on purpose; browsers wait longer still.
+HASTY_S, PATIENT_S = 1.0, 5.0
 
 
 class Customers:
@@ -33,8 +36,17 @@ class Customers:
     Afterwards: the gaps they saw, and the account of their orders, all of them read back.
     """
 
-    def __init__(self, url: str, authority: Path, reads_per_s: float, writes_per_s: float, domain: str = "") -> None:
+    def __init__(
+        self,
+        url: str,
+        authority: Path,
+        reads_per_s: float,
+        writes_per_s: float,
+        domain: str = "",
+        connect_timeout_s: float = HASTY_S,
+    ) -> None:
         self._url, self._authority, self._domain = url, authority, domain
+        self._connect_timeout_s = connect_timeout_s
         pace = CustomerPace(reads_per_s=reads_per_s, writes_per_s=writes_per_s)
         self._pace = LoadPace(customers=pace, order_reads_per_s=0.0)
         self._loop = asyncio.new_event_loop()
@@ -163,7 +175,7 @@ class Customers:
 
     async def _open(self) -> None:
         go_first()
-        self._door = HttpDoor(self._url, self._authority, name=self._domain)
+        self._door = HttpDoor(self._url, self._authority, self._connect_timeout_s, name=self._domain)
         self._front = CustomerLoad(self._door, self._pace, "test")
         self._front.is_shop = True
         self._begun_s = time.monotonic()

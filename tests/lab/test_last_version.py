@@ -12,7 +12,7 @@ from holdfast import __version__
 from holdfast.components.keepalived.build import WATCH_UNIT
 from holdfast.model.parts import Unit
 from lab.cluster import IGNORED, ROOT, LabCluster, spec_of
-from lab.customers import Customers
+from lab.customers import PATIENT_S, Customers
 from lab.installed import from_commit, run
 from lab.measurements import Measured
 from lab.tills import LAYERS, POSTGRES, clients, losses, open_tills, stock
@@ -80,7 +80,7 @@ def invocations(cluster: LabCluster) -> dict[tuple[str, str], str]:
 
 
 def test_the_plan_names_every_interruption_of_a_takeover(old: LabCluster, measured: Measured) -> None:
-    with old.customers(reads_per_s=5) as shop:
+    with old.customers(reads_per_s=5, connect_timeout_s=PATIENT_S) as shop:
         shop.shop_calmly()
         before, saved = invocations(old), str(old.folder / "plan.json")
         print(old.holdfast("plan", "--no-diff").stdout)
@@ -115,12 +115,16 @@ def test_every_layer_is_taken_over_under_orders(old_with_everything: LabCluster,
     cluster = old_with_everything
     before = stock(cluster)
     with (
-        clients(cluster) as record,
-        Customers(f"https://{cluster.vip}", cluster.authority, 2, 3, SHOP_DOMAIN) as shop,
+        clients(cluster, PATIENT_S) as record,
+        Customers(f"https://{cluster.vip}", cluster.authority, 2, 3, SHOP_DOMAIN, PATIENT_S) as shop,
     ):
         cluster.holdfast("apply", "-y", timeout_s=1800)
         cluster.ready()
         record.wait_until_served()
+    for host in cluster.hosts:
+        # If the address has moved, this tells when and why.
+        units = (f"--unit={name}" for name in ("nginx", "keepalived", WATCH_UNIT))
+        print(cluster.inside(host, "journalctl", "--output=short-precise", "--lines=80", *units))
     measured("failed requests of the shop", shop.failures())
     measured("its orders, none lost", shop.assert_nothing_lost())
     measured("acknowledged by the tills", str(record))

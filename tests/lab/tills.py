@@ -29,6 +29,7 @@ from holdfast.soak.receipts import (
 )
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
+from lab.customers import HASTY_S
 from lab.disks import COPY, contents, differing, lasting, unequal_copies
 from patience import LateError
 
@@ -97,8 +98,8 @@ class Record:
         return ", ".join(f"{len(found)} {path}" for path, found in self.receipts.items())
 
 
-def _door(cluster: LabCluster, till: Till) -> HttpDoor:
-    return HttpDoor(f"https://{cluster.vip}", cluster.authority, name=till.domain)
+def _door(cluster: LabCluster, till: Till, connect_timeout_s: float = HASTY_S) -> HttpDoor:
+    return HttpDoor(f"https://{cluster.vip}", cluster.authority, connect_timeout_s, name=till.domain)
 
 
 def sql(cluster: LabCluster, till: Till, *statements: str) -> list[str]:
@@ -140,10 +141,12 @@ async def _client(door: HttpDoor, request: Request, path: str, record: Record, o
 
 
 @contextmanager
-def clients(cluster: LabCluster) -> Iterator[Record]:
+def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> Iterator[Record]:
     """Order from both tills and upload while the block runs; it begins when all three are served."""
-    work: dict[str, tuple[HttpDoor, Request]] = {till.engine: (_door(cluster, till), order) for till in TILLS}
-    work[UPLOADS] = (_door(cluster, POSTGRES), upload)
+    work: dict[str, tuple[HttpDoor, Request]] = {
+        till.engine: (_door(cluster, till, connect_timeout_s), order) for till in TILLS
+    }
+    work[UPLOADS] = (_door(cluster, POSTGRES, connect_timeout_s), upload)
     record, over = Record({path: [] for path in work}), threading.Event()
 
     async def visit() -> None:
