@@ -1,7 +1,6 @@
 """Two machines without a cluster, each with a listener; and what gets from one place to another."""
 
 import asyncio
-import json
 import secrets
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -14,6 +13,7 @@ from holdfast.design.load import load
 from holdfast.drills.faults.injector import Injector
 from holdfast.lab.hypervisor import LabHypervisor
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan
+from holdfast.lab.plan import plan_of
 from holdfast.model.fault import HYPERVISOR, Evidence, Injection
 from holdfast.model.probes import Output
 from holdfast.wire.base import Address, Wire
@@ -68,9 +68,7 @@ class Site:
     @staticmethod
     def restored(plan: str, key: str) -> "Site":
         """The same site in another process."""
-        fields = json.loads(plan)
-        machines = tuple(MachinePlan(**one) for one in fields.pop("machines"))
-        return Site(Lab(LabPlan(**fields, machines=machines), print), Path(key))
+        return Site(Lab(plan_of(plan), print), Path(key))
 
     @property
     def hypervisor(self) -> LabHypervisor:

@@ -32,10 +32,9 @@ PUBLIC_KEY = KEY.export_public_key().decode()
 
 # Does `up`, and dies by SIGKILL right after its Nth host command.
 CRASHING_UP = """
-import json, os, signal, subprocess, sys
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan
-fields = json.loads(sys.argv[1])
-machines = tuple(MachinePlan(**one) for one in fields.pop("machines"))
+import os, signal, subprocess, sys
+from holdfast.lab.lab import Lab
+from holdfast.lab.plan import plan_of
 real, left = subprocess.run, int(sys.argv[2])
 def run(*arguments, **options):
     global left
@@ -45,7 +44,7 @@ def run(*arguments, **options):
         os.kill(os.getpid(), signal.SIGKILL)
     return done
 subprocess.run = run
-Lab(LabPlan(**fields, machines=machines), print).up()
+Lab(plan_of(sys.argv[1]), print).up()
 """
 
 
