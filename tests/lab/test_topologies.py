@@ -99,7 +99,8 @@ def test_the_outside_reaches_public_addresses_only(played: LabCluster) -> None:
     assert "198.51.100." not in here
     assert "10.95." not in here
     assert "holdfast lab outside" in attempt([*CLI, "plan", "--file", str(played.file)]).stderr
-    played.holdfast("plan", expect=None)
+    # A plan would wait for a whole preflight.
+    played.holdfast("diff", expect=None)
     assert (played.folder / ".holdfast/known_hosts.json").exists()
 
 
