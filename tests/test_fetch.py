@@ -60,10 +60,16 @@ def test_who_misses_a_segment_for_long_gets_it_from_the_timeline_that_has_it(rep
 
 
 def test_after_the_last_one_that_is_there_the_archive_is_left_alone_again(replica: Replica) -> None:
-    replica.asks(SEGMENT[1], 1000)
+    assert not any(replica.asks(SEGMENT[1], at_s) for at_s in (1000, 1015))
     assert replica.asks(SEGMENT[1], 1031)
     assert not replica.asks("000000010000000000000009", 1035)
     assert not any(replica.asks(SEGMENT[1], at_s) for at_s in (1050, 1060))
+
+
+@pytest.mark.parametrize("name", [SEGMENT[1], "00000002.history"])
+def test_the_time_in_which_a_replica_streamed_does_not_count_as_waiting(replica: Replica, name: str) -> None:
+    replica.asks(SEGMENT[1], 1000)
+    assert not replica.asks(name, 1038)
 
 
 def test_nobody_waits_for_a_server_that_is_rewound(replica: Replica) -> None:
