@@ -10,6 +10,7 @@ from http.client import HTTPResponse
 
 import pytest
 
+from holdfast.components.nginx.build import LOCAL_NAME
 from lab.cluster import LabCluster
 from lab.edges import APP, NAME, machines, seconds_until, visit
 
@@ -86,10 +87,29 @@ def test_a_restart_refuses_no_connection(edges: LabCluster) -> None:
         assert restart.returncode == 0
 
 
+def test_health_checks_pass_while_a_restart_waits_for_a_request(edges: LabCluster) -> None:
+    """Else a floating address would move, and cut the request off."""
+    held = "until nft list table inet holdfast_restart >/dev/null 2>&1; do sleep 0.05; done"
+    script = f'systemctl restart --no-block nginx; {held}; sleep 1; "$@"'
+    live = (*CODE, "-H", f"Host: {LOCAL_NAME}", "http://127.0.0.1/live")
+    trust = ssl.create_default_context(cafile=edges.authority)
+    with socket.create_connection((A, 443), 10) as plain, trust.wrap_socket(plain, server_hostname=NAME) as line:
+        line.sendall(f"POST / HTTP/1.1\r\nHost: {NAME}\r\nContent-Length: 1\r\n\r\n".encode())
+        checked = edges.inside("a", "sh", "-c", script, "sh", *live, check=False)
+        line.sendall(b"x")
+        status = line.recv(4096).split()[1:2]
+    # Waits for the restart.
+    edges.inside("a", "systemctl", "start", "nginx")
+    assert (checked, status) == ("200", [b"200"])
+
+
 def test_an_edge_that_stays_down_refuses_connections(edges: LabCluster) -> None:
     edges.inside("a", "systemctl", "stop", "nginx")
     try:
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((A, 443), 5).close()
+        assert {"holdfast_restart", "holdfast_visitors"}.isdisjoint(
+            edges.inside("a", "nft", "list", "tables").split()
+        )
     finally:
         edges.inside("a", "systemctl", "start", "nginx")

@@ -33,9 +33,11 @@ CONFIG = "/etc/nginx/nginx.conf"
 CERTIFICATE, KEY = "/etc/nginx/tls/edge.crt", "/etc/nginx/tls/edge.key"
 # Before the name of a staging copy.
 PASSWORDS = "/etc/nginx/htpasswd-"
-RELOAD = "/usr/local/lib/holdfast/edge-reload"
-VISITORS, RESTART = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
-# A mark: a reload is about to come.
+RELOAD, RESTART = "/usr/local/lib/holdfast/edge-reload", "/usr/local/lib/holdfast/edge-restart"
+VISITORS, HOLD = f"{FOLDER}/visitors.nft", f"{FOLDER}/restart.nft"
+# Limits of a restart: for requests in flight to finish, and for new connections to wait.
+DRAIN_S, HOLD_S = 2, 5
+# A mark: a reload or restart is about to come.
 CLOSING = "/run/holdfast-edge/closing"
 # The first exists while this host's disk has no room for uploads. The second grows by a byte with each upload.
 NO_ROOM, UPLOADED = "/run/holdfast-edge/no-room", "/run/holdfast-uploaded"
@@ -106,10 +108,18 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(_ipv6, (listeners.of_sites(options), listeners.of_unknown_names(options))),
         _reloading(CONFIG, render(__package__, "nginx.conf.j2", **_values(context, options))),
         _reloading(VISITORS, render(__package__, "visitors.nft.j2", options=options, ports=(HTTPS_PORT, HTTP_PORT))),
-        File(RESTART, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options))),
+        *_restart(options),
         File(RELOAD, reload, mode=0o755),
         systemd_drop_in(UNIT, drop_in),
         Unit(UNIT, verify=("/usr/sbin/nginx", "-t", "-q")),
+    )
+
+
+def _restart(options: NginxOptions) -> tuple[Part, ...]:
+    words = {"closing": CLOSING, "restart": HOLD, "drain_s": DRAIN_S, "local_name": LOCAL_NAME, "unit": UNIT}
+    return (
+        File(HOLD, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
+        File(RESTART, render(__package__, "restart.sh.j2", **words), mode=0o755),
     )
 
 
