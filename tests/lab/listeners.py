@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from aiosmtpd.controller import Controller
-from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword
+from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword, Session
 
 # The port, and what came.
 Mails = tuple[int, list[str]]
@@ -66,13 +66,16 @@ def mail_server(
     mails: list[str] = []
 
     class Listener:
-        async def handle_DATA(self, _server: object, _session: object, envelope: Envelope) -> str:
+        async def handle_DATA(self, _server: object, session: Session, envelope: Envelope) -> str:
+            # Not by `auth_required`: that knows only STARTTLS, and at port 465 its warning would fail the test.
+            if not session.authenticated:
+                return "530 5.7.0 Authentication required"
             assert isinstance(envelope.content, bytes)
             mails.append(f"to {', '.join(envelope.rcpt_tos)}\n{envelope.content.decode()}")
             return "250 OK"
 
     def log_in(_server: object, _session: object, _envelope: object, _how: str, said: LoginPassword) -> AuthResult:
-        return AuthResult(success=(said.login.decode(), said.password.decode()) == login)
+        return AuthResult(success=(said.login.decode(), said.password.decode()) == login, handled=False)
 
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(certificate, key)
@@ -83,7 +86,6 @@ def mail_server(
         port=port,
         **({"ssl_context": context, "auth_require_tls": False} if implicit else {"tls_context": context}),
         require_starttls=not implicit,
-        auth_required=True,
         # It asks for the name in other words than mail servers do.
         auth_exclude_mechanism=["LOGIN"],
         authenticator=log_in,
