@@ -64,7 +64,8 @@ def test_a_dead_leader_is_one_message_and_so_is_its_return(
     messages.came.clear()
     dead = cluster.leader("postgres")
     begun_s = time.monotonic()
-    cluster.power("off", dead)
+    # Not by the command line, whose start would count as time in which nobody was told.
+    cluster.lab.power_off(dead)
     told_s = until(messages, "firing", TOLD_WITHIN_S + 10) - begun_s
     measured("a power cut was told after (s)", told_s)
     (told,) = sentences(messages)
@@ -91,30 +92,6 @@ def test_every_rule_finds_what_it_is_for(cluster: LabCluster, messages: Messages
     for cases in house.ROOT.glob("tests/data/*alerts*.yml"):
         cluster.inside("a", "tee", f"{folder}/{cases.name}", stdin=cases.read_text())
         assert "SUCCESS" in cluster.inside("a", "promtool", "test", "rules", f"{folder}/{cases.name}")
-
-
-def test_a_database_that_loses_its_members_is_told_step_by_step(cluster: LabCluster, messages: Messages) -> None:
-    assert messages
-    leader = cluster.leader("postgres")
-    others = [host for host in cluster.hosts if host != leader]
-    try:
-        for host in others:
-            cluster.inside(host, "systemctl", "stop", "patroni")
-        until_in_force(cluster, "DatabaseWithoutStandby", 200)
-        cluster.inside(leader, "systemctl", "stop", "patroni")
-        until_in_force(cluster, "DatabaseUnreachable", 90)
-        until_in_force(cluster, "EngineUnhealthy", 200)
-    finally:
-        for host in cluster.hosts:
-            cluster.inside(host, "systemctl", "start", "--no-block", "patroni")
-    cluster.ready()
-
-
-def until_in_force(cluster: LabCluster, name: str, within_s: float) -> None:
-    begun_s = time.monotonic()
-    while name not in (found := {each["name"] for each in cluster.data("alert", "list")["alerts"]}):
-        assert time.monotonic() - begun_s < within_s, f"in force: {found}"
-        time.sleep(2)
 
 
 def test_people_are_told_by_mail_and_in_chats_and_somebody_outside_that_all_lives(
@@ -159,3 +136,28 @@ def wait_for(came: Any, within_s: float) -> None:
     while not all(found := came()):
         assert time.monotonic() - begun_s < within_s, found
         time.sleep(0.5)
+
+
+def test_a_database_that_loses_its_members_is_told_step_by_step(cluster: LabCluster, messages: Messages) -> None:
+    """It comes last: its alerts outlast it by a minute, and would reach the receivers of the next test."""
+    assert messages
+    leader = cluster.leader("postgres")
+    others = [host for host in cluster.hosts if host != leader]
+    try:
+        for host in others:
+            cluster.inside(host, "systemctl", "stop", "patroni")
+        until_in_force(cluster, "DatabaseWithoutStandby", 200)
+        cluster.inside(leader, "systemctl", "stop", "patroni")
+        until_in_force(cluster, "DatabaseUnreachable", 90)
+        until_in_force(cluster, "EngineUnhealthy", 200)
+    finally:
+        for host in cluster.hosts:
+            cluster.inside(host, "systemctl", "start", "--no-block", "patroni")
+    cluster.ready()
+
+
+def until_in_force(cluster: LabCluster, name: str, within_s: float) -> None:
+    begun_s = time.monotonic()
+    while name not in (found := {each["name"] for each in cluster.data("alert", "list")["alerts"]}):
+        assert time.monotonic() - begun_s < within_s, f"in force: {found}"
+        time.sleep(2)
