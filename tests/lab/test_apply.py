@@ -109,11 +109,14 @@ def test_a_killed_apply_is_resumed_by_one_operator_at_a_time(cluster: LabCluster
         assert plan(cluster) != []
         with cluster.running("apply", "-y") as first:
             wait_for_line(first, r"draining app@")
+            # Else it might end while the second one still plans. Servers keep its lock for 30 s.
+            first.send_signal(signal.SIGSTOP)
             second = cluster.holdfast("apply", "-y", expect=75)
+            first.send_signal(signal.SIGCONT)
             first.communicate(timeout=120)
         assert re.search(r"locked: \w+ on \S+ runs 'holdfast apply' since \d{4}-", second.stderr)
         assert first.returncode == 0
-        measured("resumed and done after (s)", time.monotonic() - begun)
+        measured("resumed, held up by a second operator, and done after (s)", time.monotonic() - begun)
         shop.shop_calmly(for_s=1)
     shop.assert_nothing_lost()
     with measured.in_time():
