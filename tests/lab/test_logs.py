@@ -24,7 +24,9 @@ OPENS_WITHIN_S = 1.0
 @pytest.fixture
 def logging(cluster: LabCluster) -> LabCluster:
     if "logs" not in cluster.design.spec.layers:
-        cluster.edit("  cache: {}", "  cache: {}\n  logs: {hosts: [b, c]}\n  metrics: {hosts: [b, c]}")
+        # The tests of alerts leave their layer behind.
+        metrics = "" if "metrics" in cluster.design.spec.layers else "\n  metrics: {hosts: [b, c]}"
+        cluster.edit("  cache: {}", "  cache: {}\n  logs: {hosts: [b, c]}" + metrics)
         # The server is built from its source.
         cluster.holdfast("apply", "-y", timeout_s=900)
     return cluster
@@ -76,6 +78,8 @@ def test_a_server_that_lost_all_lines_is_complete_again(logging: LabCluster, mea
     until_found(logging, "swallow", later, COMPLETE_WITHIN_S, *alone)
     while found(logging, "sparrow", *alone) != lines:
         assert time.monotonic() - begun_s < COMPLETE_WITHIN_S
+        # It fetches only what is 15 s older than a host's newest line, and a host at rest may write none.
+        write(logging, "finch", 1)
         # By itself it begins every five minutes.
         logging.inside("b", "systemctl", "start", "victorialogs-upkeep")
         # systemd starts nothing more than five times in ten seconds.
