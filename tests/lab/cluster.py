@@ -220,7 +220,11 @@ class LabCluster:
     def replace(self, host: str) -> str:
         """Have an empty machine take the place of one in the cluster; return what the command said."""
         self.rebuild(host)
-        key = re.findall(r"--host-key (SHA256:\S+)", self.holdfast("replace", host, "-y", expect=1).stderr)[0]
+        begun = time.monotonic()
+        # It is rightly refused until the others have failed over.
+        while "cannot be replaced now" in (said := self.holdfast("replace", host, "-y", expect=1).stderr):
+            assert time.monotonic() - begun < HEALTHY_WITHIN_S, said
+        key = re.findall(r"--host-key (SHA256:\S+)", said)[0]
         return self.holdfast("replace", host, "-y", "--host-key", key, timeout_s=900).stderr
 
     def mend(self) -> None:
