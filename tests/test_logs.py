@@ -2,6 +2,8 @@
 
 import asyncio
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -9,7 +11,7 @@ import pytest
 from fake_wire import FakeWire
 from holdfast.cli.logs import _moment, units_of
 from holdfast.components.victorialogs.search import condition, read_lines
-from holdfast.components.victorialogs.service.upkeep import missing, span, timestamp
+from holdfast.components.victorialogs.service.upkeep import Server, archive, missing, span, timestamp
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
 from holdfast.model.errors import KnownError, UsageError
@@ -159,3 +161,12 @@ def test_without_a_layer_the_journals_answer_and_a_missing_one_is_named() -> Non
 def test_no_field_of_a_line_steers_the_terminal() -> None:
     escape = "\x1b]52;c;aWQ=\x07"
     assert "x1b" not in repr(log_line(LogLine(NOW, escape, escape, 6, escape)))
+
+
+@pytest.mark.parametrize(("lines", "kept"), [(9, 10), (10, 10), (11, 11)])
+def test_an_archived_hour_never_shrinks(tmp_path: Path, lines: int, kept: int) -> None:
+    (day := tmp_path / "1970-01-01").mkdir()
+    (day / "00.10.jsonl.gz").touch()
+    server = SimpleNamespace(counts=lambda *_: {(("a", ""), 0): lines}, lines=lambda _: ())
+    archive(cast(Server, server), tmp_path, 7200)
+    assert [each.name for each in day.iterdir()] == [f"00.{kept}.jsonl.gz"]

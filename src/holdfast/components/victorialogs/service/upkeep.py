@@ -165,9 +165,12 @@ def archive(server: Server, folder: Path, now_s: float) -> None:
         day = folder / f"{begin:%F}"
         path = day / f"{begin:%H}.{number}.jsonl.gz"
         # The first hour may have been cut off by the query.
-        if begin_s >= end_s or begin_s < now_s - 2 * DAY_S + HOUR_S or path.exists():
+        if begin_s >= end_s or begin_s < now_s - 2 * DAY_S + HOUR_S:
             continue
-        former = list(day.glob(f"{begin:%H}.*.gz"))
+        former = list(day.glob(f"{begin:%H}.[0-9]*.jsonl.gz"))
+        # A file may come from a former host or a backup, and have lines that this server never got.
+        if any(int(each.name.split(".")[1]) >= number for each in former):
+            continue
         with files.replacing(path, 0o640) as fresh, gzip.open(fresh, "wb") as file:
             file.writelines(server.lines(f"_time:[{begin:%FT%TZ}, {begin + timedelta(hours=1):%FT%TZ})"))
         for each in former:
