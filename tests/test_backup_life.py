@@ -267,6 +267,8 @@ def test_a_failed_backup_stands_until_a_later_one_or_another_archivist() -> None
     places = {"b": Archived(backup=NOON + 60), "c": Archived(backup=NOON - 60)}
     assert standing_failures(last, places, is_relieved=False) == {"c": "full"}
     assert not standing_failures(last, {}, is_relieved=True)
+    assert standing_failures(last, {}, is_relieved=False) == last.wrong
+    assert not standing_failures(last, {"d": Archived(backup=NOON - 60)}, is_relieved=False), "both have left"
 
 
 def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(

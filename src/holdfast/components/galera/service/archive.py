@@ -157,7 +157,9 @@ def standing_failures(last: BackupRun, places: dict[str, Archived], *, is_reliev
     ``is_relieved``: another member or site makes the backups now, and reports on them. This one would never retry.
     """
     made_up = {name for name, each in places.items() if each.backup > last.at + last.took}
-    return {} if is_relieved else {name: why for name, why in last.wrong.items() if name not in made_up}
+    # Nobody retries a repository that has left the cluster file.
+    over = made_up | {name for name in last.wrong if places and name not in places}
+    return {} if is_relieved else {name: why for name, why in last.wrong.items() if name not in over}
 
 
 def due_repositories(now: float, schedule: str, known: Progress) -> list[str]:
