@@ -17,9 +17,11 @@ from holdfast.design.transition import obstacles, phases_of
 from holdfast.host.errors import Failed
 from holdfast.model.history import History, Transfer
 from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.onhost.transfer import abandon, begin, receive
-from holdfast.runner.transfers import Store, add_missing, is_lost, mirror
+from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed
+from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from test_transition import DATABASE, design, way
 
@@ -132,3 +134,18 @@ def test_nothing_partial_or_outside_is_written(tmp_path: Path, name: str, why: s
     with pytest.raises(Failed, match=why):
         receive(tmp_path, iter(({"event": "file", "name": name}, {"event": "chunk", "data": "eA=="})))
     assert not any(tmp_path.iterdir())
+
+
+def context(told: list[str], hosts: str, layers: str = LAYERS) -> RunContext:
+    """Return a run whose hosts cannot be asked anything."""
+    fleet = Fleet(dict.fromkeys(hosts, cast(Wire, None)), {})
+    return RunContext(design(hosts, layers), fleet, {}, "", Path, lambda event: told.append(event.text), 1)
+
+
+def test_a_server_stops_before_its_files_are_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def act(_ctx: RunContext, host: str, _wire: Wire, request: dict[str, list[str]]) -> None:
+        raise RunError(f"{host} stops {request['stop'][0]}")
+
+    monkeypatch.setattr("holdfast.runner.transfers.act", act)
+    with pytest.raises(RunError, match=r"d stops prometheus\.service"):
+        asyncio.run(seed(context([], "acd"), [Transfer("prometheus", "c", "d")]))

@@ -14,6 +14,7 @@ class History:
     - ``keys``: files that say how all beside and below them is encrypted. Nothing is added where they differ.
     - ``lock``: the path whose flock(2) keeps the member's own upkeep away.
     - ``backfill``: a command for the old host that sends what is not in files. It may be repeated.
+    - ``unit``: a server that keeps the files open. It may still run on a host that has just handed them over.
     """
 
     folder: str
@@ -23,6 +24,7 @@ class History:
     keys: tuple[str, ...] = ()
     lock: str = ""
     backfill: tuple[str, ...] = ()
+    unit: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from holdfast.model.history import History, Transfer
 from holdfast.model.member import Member
 from holdfast.model.parts import User
 from holdfast.runner import agent
-from holdfast.runner.acting import act_on_hosts
+from holdfast.runner.acting import act, act_on_hosts
 from holdfast.runner.agent import AskError, Data
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
@@ -106,6 +106,8 @@ async def seed(ctx: RunContext, transfers: Iterable[Transfer]) -> None:
             users = [part for part in ctx.design.parts[member] if isinstance(part, User)]
             await act_on_hosts(ctx, {each.target: [(member, [*users])]})
             source, target = (Store(host, ctx.fleet.wires[host], history) for host in (each.source, each.target))
+            if history.unit:
+                await act(ctx, target.host, target.wire, {"stop": [history.unit]})
             ctx.say(f"copying {history.folder} from {source.host} to {target.host}")
             if aside := (await target.ask("begin", patterns=history.files))["aside"]:
                 ctx.say(f"{target.host}: what it kept in earlier times is now in {aside}; delete that to free room")

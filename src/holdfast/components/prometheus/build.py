@@ -151,4 +151,4 @@ def data(context: Context) -> tuple[str, ...]:
 def history(_context: Context) -> History:
     """Return the blocks and the WAL. A server starts on them as after a crash, and fills `chunks_head` again."""
     block = "[0-9]" + "?" * 25
-    return History(TSDB, "prometheus", (block, f"{block}/**/*", "chunks_head", "wal", "wal/**/*"))
+    return History(TSDB, "prometheus", (block, f"{block}/**/*", "chunks_head", "wal", "wal/**/*"), unit=SERVER)
