@@ -13,14 +13,14 @@ import pytest
 
 from holdfast.design.layout import layout_of, saved_layout
 from holdfast.design.transfers import under_way
-from holdfast.design.transition import obstacles, phases_of
+from holdfast.design.transition import obstacles, phases_of, sentences
 from holdfast.host.errors import Failed
 from holdfast.model.history import History, Transfer
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.onhost.transfer import abandon, begin, receive
-from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed
+from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, tell_dead_targets
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from test_transition import DATABASE, design, way
@@ -149,3 +149,17 @@ def test_a_server_stops_before_its_files_are_replaced(monkeypatch: pytest.Monkey
     monkeypatch.setattr("holdfast.runner.transfers.act", act)
     with pytest.raises(RunError, match=r"d stops prometheus\.service"):
         asyncio.run(seed(context([], "acd"), [Transfer("prometheus", "c", "d")]))
+
+
+@pytest.mark.slow
+def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
+    old, new = (f"database: {{hosts: [a]}}, backup: {{to: [{{hosts: [{host}]}}]}}" for host in "bc")
+    cut = phases_of(layout_of(design("ab", old)), design("ac", new), frozenset())[0]
+    now = replace(under_way(cut.start, layout_of(cut.after), cut.transfers), transfers=cut.transfers)
+    for dead in (frozenset[str](), frozenset("b")):
+        onward = sentences(phases_of(now, design("ac", new), dead), dead)
+        assert ("c gets the history of layer backup from b" in onward) == (not dead)
+    for dead in (frozenset[str](), frozenset("c")):
+        told: list[str] = []
+        tell_dead_targets(context(told, "ab", old), now, phases_of(now, design("ab", old), dead)[0].transfers)
+        assert any("on b lacks what c got last" in each for each in told) == bool(dead)

@@ -318,7 +318,7 @@ def _arrivals(phase: Phase) -> Iterator[str]:
         if set(former := phase.start.archives.get(component, places)) != set(places):
             yield f"{component} writes to {_names(places)} instead of {_names(former)}"
         for each in phase.transfers:
-            if each.component == component and each.target in places:
+            if each.component == component and each.target in places and phase.after.on(each.source):
                 yield f"{each.target} gets the history of layer {layer_of(phase.after, component)} from {each.source}"
     shown = {each.name: each.addresses for each in phase.before.certificates() if not each.purpose}
     if any(set(each.addresses) - set(shown.get(each.name, each.addresses)) for each in phase.after.certificates()):

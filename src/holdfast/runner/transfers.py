@@ -84,6 +84,15 @@ async def abandon(ctx: RunContext, start: Layout, transfers: Sequence[Transfer])
                     ctx.say(f"{host} starts without history. The part that had arrived is now in {aside}")
 
 
+def tell_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transfer]) -> None:
+    """Warn of old keepers that cannot catch up when a move is taken back, because the new one has died."""
+    for each in start.transfers:
+        if each not in transfers and each.source in keepers(layout_of(ctx.design), each.component):
+            for _, history in _histories(ctx, each.component, each.source):
+                if history.immutable:
+                    ctx.say(f"{history.folder} on {each.source} lacks what {each.target} got last. {AFTER_A_GAP}")
+
+
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
     """Tell whether a seeded host is empty again, as after a reinstall, and can be reseeded. Raises RunError."""
     kept = keepers(layout_of(ctx.design), transfer.component)
@@ -150,6 +159,8 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
                 # Another old keeper cannot help: its files are encrypted with other keys.
                 if forward and history.immutable:
                     ctx.say(f"{history.folder} on {each.target} lacks what {each.source} got last. {AFTER_A_GAP}")
+                if forward and history.backfill and twins.isdisjoint(ctx.fleet.wires):
+                    ctx.say(f"{each.component} on {each.target} has only what the hosts can send again")
                 continue
             source = Store(each.source, ctx.fleet.wires[each.source], history)
             old, new = (source, target) if forward else (target, source)

@@ -209,6 +209,7 @@ class Transition:
             begun = (each for each in site.transfers if each in meanwhile.transfers)
             lost += [each for each in begun if await transfers.is_lost(near, each)]
             await transfers.abandon(near, site.start, site.transfers)
+            transfers.tell_dead_targets(near, site.start, site.transfers)
         meanwhile = replace(meanwhile, transfers=tuple(each for each in meanwhile.transfers if each not in lost))
         self.record(meanwhile)
         await keep(ctx)
