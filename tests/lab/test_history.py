@@ -2,20 +2,23 @@
 
 import json
 import time
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from holdfast.components.pgbackrest.build import REPOSITORY
 from holdfast.components.prometheus.build import TSDB
 from holdfast.components.prometheus.probes import ASK
 from holdfast.components.restic.build import PROGRAM
 from holdfast.components.victorialogs.build import INSERT
+from holdfast.host.waiting import wait_until
 from holdfast.soak.receipts import Rewind, wrong_orders
 from lab.cluster import LabCluster, own_cluster
-from lab.test_hosts import apply, assert_cleared, cut_apply
+from lab.test_hosts import APPLY_S, apply, assert_cleared, cut_apply
 from lab.tills import MARIADB, POSTGRES, TILLS, Record, clients, open_tills, sql
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 NOTE = "/var/lib/app-pgtill/uploads/note"
 CURL = ("curl", "--config", "/etc/victorialogs/curl")
@@ -36,6 +39,17 @@ layers:
   logs: {{hosts: [{names}]}}
   metrics: {{hosts: [{names}]}}
 """
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
+    """All history is on b; c and d are empty machines."""
+    with own_cluster(tmp_path_factory, "history", kept_on("b", "c", "d"), "till") as made:
+        made.file.write_text(kept_on("b"))
+        apply(made)
+        open_tills(made)
+        made.holdfast("backup", "run", "-y")
+        yield made
 
 
 def write_lines(cluster: LabCluster) -> None:
@@ -62,12 +76,29 @@ def save_note(cluster: LabCluster, text: str) -> datetime:
     return datetime.now(UTC).replace(microsecond=0)
 
 
-def assert_monitoring(cluster: LabCluster, before: datetime) -> None:
-    found = cluster.inside("c", *CURL, "--data", "query=farewell", "https://c:9428/select/logsql/query")
-    assert sorted(json.loads(line)["host"] for line in found.splitlines()) == ["a", "a", "gone"]
-    for query, series in (("node_load1", 2), ("yesterday[2d]", 1)):
-        asked = ("--data", f"query={query}&time={before.timestamp()}", "https://c:9090/api/v1/query")
-        assert len(json.loads(cluster.inside("c", *ASK, *asked))["data"]["result"]) == series
+def restored_note(cluster: LabCluster, moment: datetime) -> str:
+    cluster.holdfast("restore", "--layer", POSTGRES.app, "--to", moment.isoformat(), "-y")
+    return cluster.inside("a", "cat", NOTE)
+
+
+def wal(cluster: LabCluster, host: str) -> set[str]:
+    return set(cluster.inside(host, "find", f"{REPOSITORY}/archive", "-name", "*.zst").split())
+
+
+def writers(cluster: LabCluster, host: str, word: str) -> list[str]:
+    """Return who wrote each line with a word, as the log server on a host has it."""
+    found = cluster.inside(host, *CURL, "--data", f"query={word}", f"https://{host}:9428/select/logsql/query")
+    return sorted(json.loads(line)["host"] for line in found.splitlines())
+
+
+def assert_metrics(cluster: LabCluster, host: str, source: str, before: datetime) -> None:
+    for query, series in ((f'node_load1{{host=~"a|{source}"}}', 2), ("yesterday[2d]", 1)):
+        asked = ("--data", f"query={query}&time={before.timestamp()}", f"https://{host}:9090/api/v1/query")
+        assert len(json.loads(cluster.inside(host, *ASK, *asked))["data"]["result"]) == series
+
+
+def assert_no_gaps(cluster: LabCluster) -> None:
+    assert [each for each in cluster.data("backup", "list")["backups"] if each["gaps"]] == []
 
 
 def assert_orders_rewind(cluster: LabCluster, record: Record, before: datetime) -> None:
@@ -81,26 +112,79 @@ def assert_orders_rewind(cluster: LabCluster, record: Record, before: datetime) 
         assert not wrong_orders(there, (), [each for each in taken if abs(each.sent_s - rewind.to_s) > 1], rewind)
 
 
-def test_history_comes_along_when_its_only_host_is_exchanged(tmp_path_factory: pytest.TempPathFactory) -> None:
-    with own_cluster(tmp_path_factory, "history", kept_on("b", "c"), "till") as cluster:
+def cut_power(cluster: LabCluster, host: str, at: str) -> None:
+    """Switch a host off as soon as an apply says something. The apply must fail by itself, and name the host."""
+    with cluster.running("apply", "-y") as process:
+        assert process.stderr
+        told = ""
+        while at not in told:
+            line = process.stderr.readline()
+            assert line, told
+            told += line
+        cluster.lab.power_off(host)
+        said = process.communicate(timeout=180)[1]
+    assert process.returncode, said
+    assert f"{host}:" in said.split(), said
+    assert "Traceback" not in said
+
+
+def test_a_move_goes_on_after_a_power_cut_and_is_taken_back_halfway(cluster: LabCluster) -> None:
+    with clients(cluster) as record:
+        cluster.file.write_text(kept_on("d"))
+        cut_power(cluster, "d", at="copying /var/lib/restic")
+        cluster.power("on", "d")
+        # All write to the new host by now.
+        cut_apply(cluster, at="catches up with")
+        cluster.inside("a", "systemd-cat", "echo", "detour")
+        cluster.inside("a", *POSTGRES.client, "SELECT pg_switch_wal()")
+        moment = save_note(cluster, "only on d")
+        late = wait_until("WAL that only d has", lambda: wal(cluster, "d") - wal(cluster, "b"), 90, 1)
         cluster.file.write_text(kept_on("b"))
         apply(cluster)
-        open_tills(cluster)
-        cluster.holdfast("backup", "run", "-y")
-        with clients(cluster) as record:
-            write_lines(cluster)
-            write_block(cluster)
-            before = save_note(cluster, "before")
-            cluster.file.write_text(kept_on("c"))
-            # The new host is seeded, and all still write to the old one.
-            cut_apply(cluster, at="changing ")
-            between = save_note(cluster, "between")
-            apply(cluster)
-        assert not record.refusals
-        assert_cleared(cluster, "b")
-        assert_monitoring(cluster, before)
-        assert [each for each in cluster.data("backup", "list")["backups"] if each["gaps"]] == []
-        assert_orders_rewind(cluster, record, before)
-        for moment, text in ((before, "before"), (between, "between")):
-            cluster.holdfast("restore", "--layer", POSTGRES.app, "--to", moment.isoformat(), "-y")
-            assert cluster.inside("a", "cat", NOTE) == text
+    assert not record.refusals
+    assert_cleared(cluster, "d")
+    assert late <= wal(cluster, "b")
+    assert_no_gaps(cluster)
+    assert wait_until("the line to reach b", lambda: writers(cluster, "b", "detour"), 90, 1) == ["a"]
+    cluster.inside("a", "tee", NOTE, stdin="spoilt")
+    assert restored_note(cluster, moment) == "only on d"
+
+
+def test_history_comes_along_when_its_only_host_is_exchanged(cluster: LabCluster) -> None:
+    """Its restores also replay the WAL and the binlog of the move that was taken back."""
+    with clients(cluster) as record:
+        write_lines(cluster)
+        write_block(cluster)
+        before = save_note(cluster, "before")
+        cluster.file.write_text(kept_on("c"))
+        # The new host is seeded, and all still write to the old one.
+        cut_apply(cluster, at="changing ")
+        between = save_note(cluster, "between")
+        apply(cluster)
+    assert not record.refusals
+    assert_cleared(cluster, "b")
+    assert writers(cluster, "c", "farewell") == ["a", "a", "gone"]
+    assert_metrics(cluster, "c", "b", before)
+    assert_no_gaps(cluster)
+    assert_orders_rewind(cluster, record, before)
+    assert [restored_note(cluster, moment) for moment in (before, between)] == ["before", "between"]
+
+
+def test_a_move_ends_without_its_old_host_that_has_died(cluster: LabCluster) -> None:
+    cluster.ready()
+    before, early = save_note(cluster, "copied"), wal(cluster, "c")
+    cluster.file.write_text(kept_on("d"))
+    with clients(cluster) as record:
+        cut_power(cluster, "c", at="changing ")
+        said = cluster.holdfast("apply", "-y", "--without", "c", timeout_s=APPLY_S).stderr
+    assert not record.refusals
+    assert "on d lacks what c got last" in said
+    assert "on d has only what the hosts can send again" in said
+    assert early <= wal(cluster, "d")
+    cluster.holdfast("backup", "run", "-y")
+    cluster.ready()
+    cluster.holdfast("plan", "--exit-code")
+    assert_metrics(cluster, "d", "c", before)
+    assert wait_until("the journal of a", lambda: writers(cluster, "d", "farewell"), 90, 1) == ["a"]
+    cluster.inside("a", "tee", NOTE, stdin="spoilt")
+    assert restored_note(cluster, before) == "copied"
