@@ -1,12 +1,16 @@
 """The hole that the fence closes: provoked without it, acknowledged writes are lost; with it, none is."""
 
+import json
 import time
+from pathlib import Path
 
 import pytest
 
 from holdfast.drills.record import Verdict
-from lab.cluster import LabCluster
+from holdfast.host.waiting import wait_until
+from lab.cluster import LabCluster, lab_cluster
 from lab.measurements import Measured
+from lab.test_hosts import apply
 from lab.unfenced_leader import (
     Parts,
     Seen,
@@ -120,3 +124,33 @@ def test_a_fence_outlives_a_reboot_and_is_there_before_the_database(cluster: Lab
 
 def in_recovery(cluster: LabCluster, host: str) -> str:
     return sql(cluster, host, "SELECT pg_is_in_recovery()").strip()
+
+
+def database_on(*names: str) -> str:
+    """The host d breaks ties once only two others are left."""
+    hosts = json.dumps({name: f"10.85.7.{ord(name)}" for name in (*names, "d")})
+    return f"name: shrunk\nhosts: {hosts}\nlayers:\n  database: {{hosts: [{', '.join(names)}]}}\n"
+
+
+def test_an_apply_that_removes_the_dead_leader_lifts_its_fence(tmp_path: Path) -> None:
+    """Two database hosts have no watcher that could do it."""
+    with lab_cluster(tmp_path, database_on("a", "b", "c")) as cluster:
+        apply(cluster)
+        old = cluster.leader("postgres")
+        others = [host for host in "abc" if host != old]
+        voters = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
+        wait_until("both replicas to vote", lambda: sql(cluster, old, voters).strip() == "2", 60)
+        sql(cluster, old, "CREATE TABLE kept AS SELECT 1 AS n")
+        cluster.power("off", old)
+        wait_until("a promotion", lambda: any(in_recovery(cluster, host) == "f" for host in others), 60)
+        assert any(f"ip daddr {cluster.design.spec.host(old).address} " in fences(cluster, host) for host in others)
+
+        def settled() -> bool:
+            members = (each for each in cluster.status()["members"] if each["component"] in ("etcd", "postgres"))
+            return all(each["state"] == "ok" for each in members if each["host"] in others)
+
+        wait_until("the others to be healthy", settled, 120, 1)
+        cluster.file.write_text(database_on(*others))
+        apply(cluster, "--without", old)
+        assert [fences(cluster, host) for host in others] == ["", ""]
+        assert sql(cluster, cluster.leader("postgres"), "UPDATE kept SET n = n + 1 RETURNING n").strip() == "2"
