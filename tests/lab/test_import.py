@@ -1,5 +1,6 @@
 """An old site moves in: the shop's own database as a dump, into the running shop."""
 
+import gzip
 import json
 from pathlib import Path
 
@@ -16,6 +17,19 @@ def ask(cluster: LabCluster, question: str) -> str:
     """What the leader answers."""
     argv = ("runuser", "-u", "postgres", "--", "psql", "-XAt", "-d", "app", "-c", question)
     return cluster.inside(cluster.leader("postgres"), *argv).strip()
+
+
+def notes_at_a_hoster(cluster: LabCluster, dump: Path) -> str:
+    """Load an export with psql alone, as the mere owner of an empty database; return how many notes arrive."""
+    psql = ("runuser", "-u", "postgres", "--", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", "hoster")
+    text = f"SET ROLE customer;\n{gzip.decompress(dump.read_bytes()).decode()}SELECT count(*) FROM public.old_notes;"
+    ask(cluster, "CREATE ROLE customer")
+    ask(cluster, "CREATE DATABASE hoster OWNER customer TEMPLATE template0")
+    try:
+        return cluster.inside(cluster.leader("postgres"), *psql, stdin=text).split()[-1]
+    finally:
+        ask(cluster, "DROP DATABASE hoster WITH (FORCE)")
+        ask(cluster, "DROP ROLE customer")
 
 
 @pytest.mark.long
@@ -38,6 +52,7 @@ def test_a_dump_moves_in_whole_or_not_at_all(cluster: LabCluster, tmp_path: Path
     timed = json.loads(max(cluster.folder.glob(".holdfast/runs/*/import.json")).read_text())["dump"]
     assert (timed["size_bytes"], timed["took_s"] > 0) == (dump.stat().st_size, True)
     cluster.holdfast("export", str(tmp_path))
+    assert notes_at_a_hoster(cluster, tmp_path / "database.sql.gz") == "5000"
     ask(cluster, "TRUNCATE old_notes")
     cluster.holdfast("import", str(tmp_path / "database.sql.gz"), "-y", "--replace")
     assert ask(cluster, "SELECT count(*) FROM old_notes") == "5000"

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -16,6 +17,16 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 OPTION = """require 'wp-load.php'; $found = get_option('bakery');
 echo json_encode([$found['logo'], unserialize($found['inner']), json_decode($found['json']), $found['other']]);"""
+WRITE = """require 'wp-load.php'; update_option('late', "\\u{1F968}");
+file_put_contents('wp-content/gallery/late.txt', 'late');"""
+READ = """require 'wp-load.php';
+echo json_encode([get_option('late'), file_get_contents('wp-content/gallery/late.txt'), get_option('blogname')]);"""
+GO_BACK = """set -eu
+cd "$(mktemp -d -p /var/tmp)"
+trap 'rm -rf "$PWD"' EXIT
+tar --extract
+sh agency/back.sh "$0"
+"""
 
 
 def test_the_site_has_arrived_with_its_new_address(agency: Agency) -> None:
@@ -48,6 +59,16 @@ def test_a_plan_finds_what_only_the_database_refuses(agency: Agency, tmp_path: P
     assert "table bk7_tickets: the database refuses it" in said
     assert agency.sql("SHOW DATABASES LIKE 'app-%'") == ""
     assert agency.ask("/bread/").status == 200
+
+
+def test_the_old_server_takes_back_what_was_written_after_the_cutover(agency: Agency, tmp_path: Path) -> None:
+    agency.holdfast("run", "--app", "app", "--", "php", "-r", WRITE)
+    agency.holdfast("export", str(tmp_path / "out"), "--app", "app")
+    pack = ["tar", "--create", "agency/back.sh", "old", "old.sql.gz", "--directory", str(tmp_path), "out"]
+    packed = subprocess.check_output(pack, cwd=agency.folder)
+    go_back = agency.lab.shell_argv("a", ("sh", "-c", GO_BACK, READ))
+    found = subprocess.check_output(go_back, input=packed, timeout=300)
+    assert json.loads(found.splitlines()[-1]) == ["\N{PRETZEL}", "late", "The bakery"]
 
 
 def test_a_closed_site_opens_when_its_export_is_imported(agency: Agency, tmp_path: Path) -> None:
