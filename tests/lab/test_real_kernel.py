@@ -118,3 +118,7 @@ def test_apply_reboot_and_a_new_kernel(servers: LabCluster, measured: Measured) 
     if after == before and on(servers, "a", f"apt-cache madison {KERNEL} | cut -d '|' -f 2 | sort -u | wc -l") == "1":
         pytest.skip("all but the patch has passed: Debian has no newer kernel since its last point release")
     assert after not in ("", before)
+
+    servers.holdfast("patch", "--rollback", "-y", "--timeout", str(STEP_S), timeout_s=WHOLE_S)
+    wait_for_health(servers)
+    assert on(servers, "a", "uname -r") == before
