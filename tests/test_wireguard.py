@@ -100,13 +100,16 @@ class Keyed(Machine):
     """A machine that has the program. ``keys``: its public ones."""
 
     keys: list[str] = field(default_factory=list)
+    left_out: tuple[str, ...] = ()
 
     def answer(self, argv: tuple[str, ...], stdin: bytes) -> Output:
         if PROGRAM not in argv:
             return super().answer(argv, stdin)
         if PROGRAM not in self.files:
             return Output(127)
-        while len(self.keys) < {"make": 1, "make-next": 2}.get(argv[-1], 0):
+        if argv[1] == "make":
+            self.left_out = argv[2:]
+        while len(self.keys) < {"make": 1, "make-next": 2}.get(argv[1], 0):
             self.keys.append(base64.b64encode(os.urandom(32)).decode())
         return Output(0, " ".join(self.keys))
 
@@ -173,6 +176,20 @@ def test_one_apply_introduces_all_hosts(mesh: Mesh) -> None:
 def test_the_key_of_a_host_that_is_away_stays(mesh: Mesh) -> None:
     mesh.down.add("c")
     assert asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("c")).plan()).empty
+
+
+def test_a_new_host_does_not_wait_for_those_that_are_left_out(
+    mesh: Mesh, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mesh.rent("b")
+    cluster = replace(mesh.cluster(meshed()), without=frozenset("ac"))
+    asyncio.run(cluster.apply(asyncio.run(cluster.plan())))
+    for name in ("SETTINGS", "FOLDER", "LEFT_OUT", "GREETED"):
+        monkeypatch.setattr(tunnel, name, tmp_path / name)
+    tunnel.SETTINGS.write_text(mesh.keyed["b"].files[SETTINGS])
+    tunnel.make(mesh.keyed["b"].left_out)
+    tunnel.greet()
+    assert tunnel.GREETED.exists()
 
 
 def test_a_replaced_host_has_a_new_key_and_nobody_the_old_one(mesh: Mesh) -> None:

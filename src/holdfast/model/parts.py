@@ -238,6 +238,8 @@ class KeyPair:
 
     ``make`` makes those that are missing; it may need packages and early files. ``show`` prints the public ones as
     words. Until then the value is empty. ``name`` begins with `PUBLIC`.
+
+    ``make`` also gets the names of the hosts that an apply leaves out: those will not learn a new key.
     """
 
     name: str

@@ -60,7 +60,8 @@ def _refuse_copies(answers: Mapping[str, Mapping[str, str]]) -> None:
 
 async def with_keys(ctx: RunContext) -> RunContext:
     """Have all hosts make the keys that they lack, and return the context with the public ones. Raises RunError."""
+    left_out = [host.name for host in ctx.design.spec.hosts if host.name not in ctx.fleet.wires]
     for host in ctx.fleet.wires:
         for pair in _on(ctx.design, host):
-            await ctx.fleet.run(host, pair.make, TIMEOUT_S)
+            await ctx.fleet.run(host, (*pair.make, *left_out), TIMEOUT_S)
     return replace(ctx, values={**ctx.values, **await public_keys(ctx.design, ctx.fleet)})

@@ -8,7 +8,7 @@ both of its keys, and its address goes to the new one as soon as that has made a
 import json
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,6 +18,8 @@ from holdfast.host.errors import Failed
 SETTINGS, LOCK = Path("/etc/holdfast/wireguard.json"), Path("/run/holdfast-wireguard.lock")
 FOLDER = Path("/var/lib/holdfast/wireguard")
 KEY, NEXT, GREETED = FOLDER / "key", FOLDER / "next", FOLDER / "greeted"
+# The hosts that the last apply has left out, as it told `make`.
+LEFT_OUT = Path("/run/holdfast-wireguard.left-out")
 COMMAND_S, REACH_S, FOLLOW_EVERY_S = 20.0, 30.0, 0.02
 # Below the 30 s for which NAT and firewalls remember UDP. It also keeps the handshakes going that `status` goes by.
 KEEPALIVE_S = 25
@@ -97,8 +99,9 @@ def _public_key(private: Path) -> str:
     return _run("wg", "pubkey", feed=private.read_text())
 
 
-def make(*paths: Path) -> None:
-    """Make those private keys that are missing."""
+def make(left_out: Sequence[str], *paths: Path) -> None:
+    """Make those private keys that are missing, and note which hosts will not learn of them."""
+    files.replace(LEFT_OUT, " ".join(left_out))
     files.make_folder(FOLDER, 0o700)
     for path in paths:
         if not path.exists():
@@ -180,11 +183,11 @@ def status() -> None:
     print(json.dumps({"differs": difference(settings), "handshakes": ages}))
 
 
-def reach() -> None:
-    """Wait until every peer has answered a packet of full size. Raises Failed."""
+def reach(left_out: Sequence[str] = ()) -> None:
+    """Wait until every peer that is not left out has answered a packet of full size. Raises Failed."""
     settings = _settings()
     ping = ("ping", "-c", "1", "-W", "1", "-M", "do", "-s", str(settings.mtu_bytes - PING_HEADERS_BYTES))
-    silent = [peer for peer in settings.peers if peer.keys]
+    silent = [peer for peer in settings.peers if peer.keys and peer.name not in left_out]
     for _ in waiting.polls(REACH_S, 0.1):
         silent = [peer for peer in silent if not commands.run((*ping, peer.address), COMMAND_S).ok]
         if not silent:
@@ -197,8 +200,8 @@ def reach() -> None:
 
 
 def greet() -> None:
-    """Reach all peers, and remember that."""
-    reach()
+    """Reach all peers that take part in this apply, and remember that."""
+    reach(LEFT_OUT.read_text().split())
     files.replace(GREETED, "")
 
 
@@ -222,8 +225,8 @@ def follow() -> None:
 
 
 VERBS: Mapping[str, Callable[[], None]] = {
-    "make": lambda: make(KEY),
-    "make-next": lambda: make(KEY, NEXT),
+    "make": lambda: make(sys.argv[2:], KEY),
+    "make-next": lambda: make(sys.argv[2:], KEY, NEXT),
     **{verb.__name__: verb for verb in (show, start, load, check, status, greet, switch, follow)},
 }
 
