@@ -15,10 +15,13 @@ from holdfast.design.layout import layout_of, saved_layout
 from holdfast.design.site_transition import during, removal_of, removal_sentences, site_obstacles, survivor
 from holdfast.design.transfers import under_way
 from holdfast.design.transition import obstacles, phases_of, sentences
+from holdfast.model.site_state import KEPT
+from holdfast.runner.context import RunContext
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.site_transition import transition_to
 from holdfast.runner.transition import read_layout, write_layout
 from holdfast.wire.known_keys import KnownKeys
+from machine import Data, Machine
 from test_sites import spec_of
 
 pytestmark = pytest.mark.slow
@@ -149,6 +152,22 @@ def test_a_host_that_missed_a_change_is_outdated_until_an_apply_reaches_it(tmp_p
     for without, outdated in (("z", "z"), ("z", "z"), ("", ""), ("z", "")):
         transition_to(design("az"), tmp_path, frozenset(without), nobody).record(end)
         assert read_layout(tmp_path) == replace(end, outdated=tuple(outdated))
+
+
+def test_a_host_that_leaves_along_with_the_other_site_forgets_the_term(tmp_path: Path) -> None:
+    discarded: list[str] = []
+
+    class Leaving(Machine):
+        def _retire(self, request: Data) -> list[Data]:
+            discarded.extend(request.get("discard", ()))
+            return super()._retire(request)
+
+    first, *_ = phases_of(layout_of(design("az")), design("by"), frozenset())
+    write_layout(tmp_path, replace(layout_of(first.after), unsettled=first.joining))
+    removal = transition_to(design("y", SECOND), tmp_path, frozenset("ab"), nobody)
+    ctx = RunContext(removal.phases[-1].before, Fleet({"z": Leaving("z").wire()}, {}), {}, "", Path, print, 1.0)
+    asyncio.run(removal.release(ctx, "z"))
+    assert str(Path(KEPT).parent) in discarded
 
 
 def test_a_site_that_is_lost_during_a_change_of_hosts_can_be_removed() -> None:

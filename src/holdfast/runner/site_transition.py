@@ -107,6 +107,10 @@ class SiteRemoval(Transition):
                 refuse(await stranded(phase.before, phase.after, both))
         return (*removal_sentences(phase, self.without), *await Transition.checked(self, fleet, host_states))
 
+    async def release(self, ctx: RunContext, host: str) -> None:
+        """Also delete its term, of which a design without sites knows nothing: it would overrule later sites."""
+        await removal.release(replace(ctx, design=self.clearing.before), host)
+
     @property
     def _whole(self) -> Transition:
         """The transition that has all hosts which are still to leave, at either site."""

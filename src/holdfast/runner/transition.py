@@ -197,7 +197,11 @@ class Transition:
             await membership.leave(replace(old, design=site.before, successors=site.successors(target.design)), site)
         for host in phase.released:
             if host.name in old.fleet.wires:
-                await removal.release(old, host.name)
+                await self.release(old, host.name)
+
+    async def release(self, ctx: RunContext, host: str) -> None:
+        """Clear a host whose members have left. Raises RunError."""
+        await removal.release(ctx, host)
 
     async def _grow(self, ctx: RunContext, phase: Phase, keep: Keep) -> None:
         end = layout_of(phase.after)
