@@ -52,20 +52,20 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
         yield made
 
 
-def write_lines(cluster: LabCluster) -> None:
+def write_lines(cluster: LabCluster, writer: str, keeper: str) -> None:
     """Write one line that a journal has, and two that only the log server has."""
-    cluster.inside("a", "systemd-cat", "echo", "farewell")
+    cluster.inside(writer, "systemd-cat", "echo", "farewell")
     at = f"{datetime.now(UTC) - timedelta(hours=5):%FT%TZ}"
-    lines = "".join(json.dumps({"_time": at, "_msg": "farewell", "host": host}) + "\n" for host in ("a", "gone"))
+    lines = "".join(json.dumps({"_time": at, "_msg": "farewell", "host": host}) + "\n" for host in (writer, "gone"))
     kind = "Content-Type: application/stream+json"
-    cluster.inside("b", *CURL, "-H", kind, "--data-binary", "@-", f"https://b:9428{INSERT}", stdin=lines)
+    cluster.inside(keeper, *CURL, "-H", kind, "--data-binary", "@-", f"https://{keeper}:9428{INSERT}", stdin=lines)
 
 
-def write_block(cluster: LabCluster) -> None:
+def write_block(cluster: LabCluster, keeper: str) -> None:
     """Write a sample of yesterday: the server makes its first block only after three hours."""
-    cluster.inside("b", "tee", "/run/samples", stdin=f"yesterday 1 {int(time.time()) - 86400}\n# EOF\n")
+    cluster.inside(keeper, "tee", "/run/samples", stdin=f"yesterday 1 {int(time.time()) - 86400}\n# EOF\n")
     create = ("promtool", "tsdb", "create-blocks-from", "openmetrics", "/run/samples", TSDB)
-    cluster.inside("b", "runuser", "-u", "prometheus", "--", *create)
+    cluster.inside(keeper, "runuser", "-u", "prometheus", "--", *create)
 
 
 def save_note(cluster: LabCluster, text: str) -> datetime:
@@ -91,8 +91,9 @@ def writers(cluster: LabCluster, host: str, word: str) -> list[str]:
     return sorted(json.loads(line)["host"] for line in found.splitlines())
 
 
-def assert_metrics(cluster: LabCluster, host: str, source: str, before: datetime) -> None:
-    for query, series in ((f'node_load1{{host=~"a|{source}"}}', 2), ("yesterday[2d]", 1)):
+def assert_metrics(cluster: LabCluster, host: str, measured: str, before: datetime) -> None:
+    """``measured``: a letter for each host whose samples must be there."""
+    for query, series in ((f'node_load1{{host=~"[{measured}]"}}', len(measured)), ("yesterday[2d]", 1)):
         asked = ("--data", f"query={query}&time={before.timestamp()}", f"https://{host}:9090/api/v1/query")
         assert len(json.loads(cluster.inside(host, *ASK, *asked))["data"]["result"]) == series
 
@@ -153,8 +154,8 @@ def test_a_move_goes_on_after_a_power_cut_and_is_taken_back_halfway(cluster: Lab
 def test_history_comes_along_when_its_only_host_is_exchanged(cluster: LabCluster) -> None:
     """Its restores also replay the WAL and the binlog of the move that was taken back."""
     with clients(cluster) as record:
-        write_lines(cluster)
-        write_block(cluster)
+        write_lines(cluster, "a", "b")
+        write_block(cluster, "b")
         before = save_note(cluster, "before")
         cluster.file.write_text(kept_on("c"))
         # The new host is seeded, and all still write to the old one.
@@ -164,7 +165,7 @@ def test_history_comes_along_when_its_only_host_is_exchanged(cluster: LabCluster
     assert not record.refusals
     assert_cleared(cluster, "b")
     assert writers(cluster, "c", "farewell") == ["a", "a", "gone"]
-    assert_metrics(cluster, "c", "b", before)
+    assert_metrics(cluster, "c", "ab", before)
     assert_no_gaps(cluster)
     assert_orders_rewind(cluster, record, before)
     assert [restored_note(cluster, moment) for moment in (before, between)] == ["before", "between"]
@@ -184,7 +185,7 @@ def test_a_move_ends_without_its_old_host_that_has_died(cluster: LabCluster) -> 
     cluster.holdfast("backup", "run", "-y")
     cluster.ready()
     cluster.holdfast("plan", "--exit-code")
-    assert_metrics(cluster, "d", "c", before)
+    assert_metrics(cluster, "d", "ac", before)
     assert wait_until("the journal of a", lambda: writers(cluster, "d", "farewell"), 90, 1) == ["a"]
     cluster.inside("a", "tee", NOTE, stdin="spoilt")
     assert restored_note(cluster, before) == "copied"

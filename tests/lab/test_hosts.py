@@ -48,11 +48,15 @@ def cut_apply(cluster: LabCluster, at: str, *options: str) -> None:
     pytest.fail("".join(told[-30:]))
 
 
-def customers_of(cluster: LabCluster) -> Customers:
-    """Return customers who trust the CA for any name, as they would a public one; ca.crt is for today's hosts."""
+def trusted_ca(cluster: LabCluster) -> Path:
+    """Return the CA for any name, as customers would trust a public one; ca.crt is for today's hosts."""
     trusted = cluster.folder / "trusted.crt"
     trusted.write_text(json.loads(cluster.authority.with_name("vault.json").read_text())["pki/ca.crt"])
-    return Customers(f"https://{cluster.vip}", trusted, reads_per_s=5, writes_per_s=5)
+    return trusted
+
+
+def customers_of(cluster: LabCluster) -> Customers:
+    return Customers(f"https://{cluster.vip}", trusted_ca(cluster), reads_per_s=5, writes_per_s=5)
 
 
 def assert_served(customers: Customers, measured: Measured, during: str) -> None:

@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
@@ -140,13 +140,18 @@ async def _client(door: HttpDoor, request: Request, path: str, record: Record, o
         await door.close()
 
 
-@contextmanager
-def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> Iterator[Record]:
+def clients(cluster: LabCluster, connect_timeout_s: float = HASTY_S) -> AbstractContextManager[Record]:
     """Order from both tills and upload while the block runs; it begins when all three are served."""
     work: dict[str, tuple[HttpDoor, Request]] = {
         till.engine: (_door(cluster, till, connect_timeout_s), order) for till in TILLS
     }
     work[UPLOADS] = (_door(cluster, POSTGRES, connect_timeout_s), upload)
+    return requests(work)
+
+
+@contextmanager
+def requests(work: Mapping[str, tuple[HttpDoor, Request]]) -> Iterator[Record]:
+    """Send requests on each path while the block runs; it begins when all are served."""
     record, over = Record({path: [] for path in work}), threading.Event()
 
     async def visit() -> None:

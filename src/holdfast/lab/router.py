@@ -20,6 +20,8 @@ from holdfast.lab.frames import FRAME_BYTES, HELD_FRAMES
 from holdfast.lab.plan import LabError, LabPlan, bridge_name, networks, router_name, short_hash
 
 ROUND_TRIP_S = 0.020
+# For a test that wants another one; it counts when the lab is made.
+ROUND_TRIP_VARIABLE = "HOLDFAST_LAB_ROUND_TRIP_S"
 WITHIN_S = 10.0
 POLL_S = 0.01
 # From linux/if_tun.h; Python has no names for them.
@@ -87,4 +89,4 @@ def echo(descriptor: int, delay_s: float) -> None:
 
 
 if __name__ == "__main__":
-    echo(_attach(router_name(sys.argv[1])), ROUND_TRIP_S / 2)
+    echo(_attach(router_name(sys.argv[1])), float(os.environ.get(ROUND_TRIP_VARIABLE, ROUND_TRIP_S)) / 2)
