@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from effort import tries
@@ -169,6 +169,7 @@ def test_every_place_is_found() -> None:
 @settings(max_examples=tries(12))
 @given(text=HOSTILE)
 @pytest.mark.slow
+@example(text="/\n")
 def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str) -> None:
     document = written(path, text)
     design, faults = attempt(document)

@@ -243,8 +243,9 @@ def short(value: str) -> str:
 def sub_folder(value: str) -> str:
     """Return a directory below another one, written in one way; ``.`` is that one itself."""
     parts = [each for each in value.split("/") if each not in ("", ".")]
-    if ".." in parts or not re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value):
-        hint = f"write {parts[-1]}" if value.startswith("/") and parts else ""
+    plain = "[A-Za-z0-9._-][A-Za-z0-9._/-]*"
+    if ".." in parts or not re.fullmatch(plain, value):
+        hint = f"write {parts[-1]}" if value.startswith("/") and parts and re.fullmatch(plain, parts[-1]) else ""
         message = f"must be a directory below that of the application, such as uploads, not {shown(value)}"
         raise WordError(message, hint)
     return "/".join(parts) or "."
