@@ -4,6 +4,7 @@ import json
 import os
 import re
 import socket
+import stat
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -32,6 +33,11 @@ UNDO = "undo"
 # After the name of a host that backs up shared folders in the place of their own one.
 STANDING_IN = " (shared)"
 VANISHED = "no such file or directory"
+# ESTALE, with the path. A name that is not UTF-8 arrives changed, and would seem to be gone.
+STALE = re.compile(
+    r"error: (?:(?:incomplete metadata for|failed to save) /.+: |openfile for readdirnames failed: )?"
+    r"(?:lstat|stat|open|read|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
+)
 # What restic prints after an error that it did not expect: a function, then its place in the source.
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # A backup waits while old ones are pruned. A restore does not.
@@ -129,13 +135,26 @@ def restic(repository: Repository, *words: str, timeout_s: float = DATA_TIMEOUT_
 def checked(repository: Repository, result: commands.Result) -> str:
     """Return what restic has printed. Raises Failed with its last error."""
     lines = STACK_FRAME.sub("", result.stderr).strip().splitlines()
-    # Files come and go while they are read.
-    errors = [each for each in lines if each.startswith("error: ") and VANISHED not in each]
+    errors = [each for each in lines if each.startswith("error: ") and not is_harmless(each)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
         # Of a command whose output it stores, restic's own error gives only the exit code.
         said = [each for each in lines if each.startswith("subprocess ")] if "command failed" in result.stderr else []
         raise Failed(f"{repository.place}: {(said or errors or lines or [result.failure])[-1]}")
     return result.stdout
+
+
+def is_harmless(error: str) -> bool:
+    """Tell whether a backup misses no contents despite this error. Files come and go while they are read.
+
+    A shared folder says ESTALE of a file that another host has deleted, and of an empty one whose creation failed.
+    """
+    if not (stale := STALE.fullmatch(error)):
+        return VANISHED in error
+    try:
+        found = Path(stale[1]).lstat()
+    except OSError as failure:
+        return isinstance(failure, FileNotFoundError)
+    return stat.S_ISREG(found.st_mode) and not found.st_size
 
 
 def check_reachable(repository: Repository) -> None:
