@@ -10,10 +10,11 @@ from uuid import uuid4
 
 import pytest
 
-from holdfast.components.gluster.build import BRICKS, PROGRAM
+from holdfast.components.gluster.build import BRICKS, PROGRAM, SCRUB
 from lab.cluster import LabCluster, spec_of
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
 from lab.measurements import Measured
+from lab.test_durable_uploads import failed_create
 from lab.test_hosts import APPLY_S, apply, customers_of, name_hosts, start_machines
 from lab.workloads import Orders, Uploads, Workload, Write, repeated
 
@@ -116,6 +117,13 @@ def test_a_restore_that_fails_leaves_the_only_server_its_data(database: Database
     cluster.ready()
     assert database.marks() == {newest}
     assert not cluster.inside("c", "find", "/var/lib/postgresql", "-maxdepth", "2", "-name", "*.before-*")
+
+
+@only("postgres", reason="the database plays no part")
+def test_a_failed_create_on_the_only_brick_fails_no_backup_and_heals(database: Database) -> None:
+    with failed_create(database.cluster):
+        database.cluster.holdfast("backup", "run", "-y", timeout_s=APPLY_S)
+    database.cluster.inside("c", "systemctl", "start", "--wait", SCRUB)
 
 
 def test_one_server_becomes_three(database: Database, measured: Measured) -> None:

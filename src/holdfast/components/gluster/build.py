@@ -158,7 +158,7 @@ def _server() -> Iterator[Part]:
     yield File(f"{UNITS}/{SCRUB}", scrub)
     yield Unit(SERVER)
     timer = f"{UPKEEP}.timer"
-    yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP), mode=0o755)
+    yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN), mode=0o755)
     upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)
     yield File(f"{UNITS}/{UPKEEP}.service", upkeep)
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))

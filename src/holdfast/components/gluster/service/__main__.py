@@ -8,7 +8,7 @@ gluster-tool copy [--is-made]       create this server's brick; an empty one get
 gluster-tool expel HOST             take the brick of a host out of the volume
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: note that this must follow
-gluster-tool upkeep UNIT            after a crash: serve the brick again, finish a reindex; start a scrub that is due
+gluster-tool upkeep UNIT            serve the brick again, finish a reindex, start a scrub or restore handles, if due
 gluster-tool scrub                  compare all bricks byte for byte, and heal those that differ
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
@@ -22,12 +22,25 @@ import sys
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from . import scrubbing
+from . import handles, scrubbing
 from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
-from .status import status
+from .status import has_room, status
 from .volume import brick_is_made, expel, has_brick, make_brick, make_folder, make_volume, mount, volume_is_made
+
+
+def upkeep(unit: str) -> None:
+    """Do what is due for this server's brick. Raises Failed, OSError."""
+    revive(unit)
+    if REINDEX_DUE.exists():
+        reindex()
+    if has_brick() and scrubbing.is_due():
+        scrubbing.request(scrubbing.ROUTINE)
+    # Without room every create fails, and the brick would be walked again and again.
+    if handles.DUE.exists() and has_brick() and has_room():
+        scrubbing.restore_handles()
+        handles.DUE.unlink()
 
 
 def main(*words: str) -> None:
@@ -56,11 +69,7 @@ def main(*words: str) -> None:
             case ("reindex", "--due"):
                 files.replace(REINDEX_DUE, "")
             case ("upkeep", unit):
-                revive(unit)
-                if REINDEX_DUE.exists():
-                    reindex()
-                if has_brick() and scrubbing.is_due():
-                    scrubbing.request(scrubbing.ROUTINE)
+                upkeep(unit)
             case ("scrub",):
                 scrubbing.scrub()
             case ("relay", port):

@@ -1,7 +1,7 @@
 """The second name that every entry of a brick has: its handle, which is named after its id (gfid).
 
-The engine makes the entry, its id and its handle one after the other. After a power cut in between, it lists an entry
-that it cannot open, and none of its self-heal daemons notices.
+The engine makes the entry, its id and its handle one after the other. After a power cut in between, or without room
+for the handle, it lists an entry that it cannot open, and none of its self-heal daemons notices.
 """
 
 import os
@@ -15,6 +15,8 @@ from pathlib import Path
 from .facts import INTERNAL
 
 GFID = "trusted.gfid"
+# `gluster-is-due` makes it when a handle may be missing. Not on the disk, which may be full.
+DUE = Path("/run/holdfast-files-upkeep.handles-due")
 # While the engine makes, moves or deletes an entry, that has no handle either; but not for so long.
 SETTLE_S = 1.5
 

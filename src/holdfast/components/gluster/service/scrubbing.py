@@ -73,12 +73,19 @@ def progress() -> dict[str, object]:
     return found
 
 
-def scrub() -> None:
-    """Compare and heal the bricks, and write the report. While one is out of reach the scrub stays due."""
-    # First of all: the scrubs of the other servers cannot read an entry without its handle.
+def restore_handles() -> None:
+    """Give every entry of this server's brick its handle. It reads no contents, and needs no other server."""
     with _own_brick() as own:
         for path in handles.restore(own)[:NAMED]:
             print(f"handle restored: {path!a}")
+
+
+def scrub() -> None:
+    """Compare and heal the bricks, and write the report. While one is out of reach the scrub stays due."""
+    # First of all: the scrubs of the other servers cannot read an entry without its handle.
+    restore_handles()
+    if len(facts().servers) == 1:
+        return
     if not holds_within(_all_are_there, PEERS_TIMEOUT_S, POLL_S):
         print("the scrub is postponed: not all bricks are in reach")
         return

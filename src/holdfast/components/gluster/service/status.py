@@ -28,6 +28,12 @@ def status() -> dict[str, object]:
     return found
 
 
+def has_room() -> bool:
+    """Tell whether this server's brick takes uploads."""
+    known = facts()
+    return used_percent(Path(known.copy)) < 100 - int(known.options["storage.reserve"])
+
+
 def used_percent(brick: Path) -> float:
     """Return how full a brick's disk is, as ``storage.reserve`` counts: what only root may use is free."""
     room = os.statvfs(brick)
