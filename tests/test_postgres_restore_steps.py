@@ -13,7 +13,7 @@ import pytest
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.components.postgres.service import former_data, maintenance, partial_restore, restore, sessions, start
 from holdfast.components.postgres.service.facts import Facts
-from holdfast.components.postgres.service.recovery import Recovery
+from holdfast.components.postgres.service.recovery import Recovery, recovery_limits
 from holdfast.components.postgres.service.recovery_target import new_note
 from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY
 from holdfast.components.postgres.service.restore_note import RestoreNote
@@ -145,7 +145,7 @@ def test_the_only_member_waits_for_no_replica(own: Facts, monkeypatch: pytest.Mo
     assert (json.loads(dcs.texts("config")["config"]), dcs.pending_restore()) == (CONFIG, None)
 
 
-def overwrite(own: Facts, _note: RestoreNote) -> None:
+def overwrite(own: Facts, *_: object) -> None:
     Path(own.data, "half").mkdir(parents=True)
     raise Failed("zst error")
 
@@ -279,6 +279,12 @@ def test_a_recovery_says_where_it_stopped_and_shuts_down_cleanly(tmp_path: Path)
     log = f"{RESTORED}\nLOG:  recovery stopping before commit of transaction 7"
     assert recovery(tmp_path, log).run("latest") == "recovery stopping before commit of transaction 7"
     assert not (tmp_path / "ready").exists()
+
+
+def test_a_recovery_gets_todays_limits_but_keeps_room_for_prepared_transactions() -> None:
+    found = recovery_limits({"max_connections": 150, "max_prepared_transactions": 0, "archive_command": "false"})
+    assert (found["max_connections"], found["max_wal_senders"]) == ("150", "10")
+    assert found.keys().isdisjoint({"max_prepared_transactions", "archive_command"})
 
 
 def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

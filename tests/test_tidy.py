@@ -45,7 +45,7 @@ ENCODES = ("src/holdfast/components/watcher/service/dcs_json.py", "holdfast.host
 READERS = {"src/holdfast/design/load.py"}
 PROGRAMS = re.compile(r"src/holdfast/components/[a-z]+/service/")
 # They import nothing and hold only values, which the commands of a design need too.
-CONSTANTS = {"holdfast.components.postgres.service.pinned"}
+CONSTANTS = {f"holdfast.components.postgres.service.{name}" for name in ("limits", "pinned")}
 # Its own parts that decide are pure all the same.
 DECIDING = {
     f"src/holdfast/components/{component}/service/{name}.py"

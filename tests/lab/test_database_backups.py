@@ -338,6 +338,17 @@ def test_a_database_that_is_down_goes_back_and_forth_again(database: Database, s
         assert database.marks() == {mark}
 
 
+@only("postgres", reason="the backups of MariaDB have none of its parameters")
+def test_a_restore_keeps_a_limit_that_was_lowered_since_the_backup(database: Database) -> None:
+    cluster = database.cluster
+    cluster.edit("database: {}", "database: {parameters: {max_connections: 150}}")
+    cluster.spec = cluster.file.read_text()
+    cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+    restore(database, "--latest")
+    cluster.ready()
+    assert {database.sql("SHOW max_connections", host) for host in cluster.hosts} == {"150"}
+
+
 def test_a_backup_passes_its_restore_test(database: Database) -> None:
     assert "tables read" in database.cluster.holdfast("backup", "prove", "-y", timeout_s=COMMAND_S).stderr
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from holdfast.components.databases import restored_first
 from holdfast.components.postgres.names import own_names
+from holdfast.components.postgres.service.limits import LIMITS
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
@@ -18,14 +19,6 @@ from holdfast.model.task import Pending, Task, leaves
 HOLD_TIMEOUT_S = 900.0
 # The only timeout of a recovery. It must never end one that is merely large: a week is 500 GB at under 1 MB/s.
 RESTORE_TIMEOUT_S = 7 * 86400.0
-# A replica cannot have less of these than its leader. With the value of each when no file names it.
-_LEADER_FIRST = {
-    "max_connections": 100,
-    "max_locks_per_transaction": 64,
-    "max_prepared_transactions": 0,
-    "max_wal_senders": 10,
-    "max_worker_processes": 8,
-}
 
 
 def switchover(context: Context, to_host: str) -> Task:
@@ -45,7 +38,7 @@ def switchover(context: Context, to_host: str) -> Task:
 def in_place(diffs: str) -> str:
     """Say why new parameters restart the leader before its replicas (`restart_in_order`); "" if they do not."""
     old, new = (dict(re.findall(rf'^[{sign}] +"(\w+)": "?(\d+)', diffs, re.MULTILINE)) for sign in "-+")
-    lower = [name for name, usual in _LEADER_FIRST.items() if int(new.get(name, usual)) < int(old.get(name, usual))]
+    lower = [name for name, usual in LIMITS.items() if int(new.get(name, usual)) < int(old.get(name, usual))]
     return f"PostgreSQL must lower {', '.join(lower)} on the leader first" if lower else ""
 
 

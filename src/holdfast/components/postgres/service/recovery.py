@@ -5,15 +5,16 @@ Nothing here whose length grows with the data has a timeout. Only the unit that 
 
 import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import commands
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within
 
+from .limits import LIMITS
 from .postmaster import why_it_ended
 from .replay import ENDED_TOO_EARLY, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
 from .restore_note import RestoreNote
@@ -56,6 +57,14 @@ def refuse_used_timeline(new: int, last_archived: str) -> None:
         raise Failed(f"the restored data would reuse timeline {new}: {way}")
 
 
+def recovery_limits(parameters: Mapping[str, object]) -> dict[str, str]:
+    """Return today's limits, which override a backup's: with higher ones, all members would wait for a restart.
+
+    A limit of 0 overrides nothing, since older WAL may still have prepared transactions.
+    """
+    return {name: text for name, usual in LIMITS.items() if (text := str(parameters.get(name, usual))) != "0"}
+
+
 def fork_in(history: Path) -> str:
     """Return the line of a history file that says where its timeline began; "" if there is none."""
     return run("cat", history).stdout.strip().rpartition("\n")[2]
@@ -66,13 +75,14 @@ class Recovery:
     """A data directory, and the means to recover it.
 
     ``programs``: the folder of PostgreSQL's binaries. ``private``: a folder of the server's user, for its socket and
-    log. ``archive``: the program that restores backups.
+    log. ``archive``: the program that restores backups. ``parameters``: override those in the data directory.
     """
 
     programs: str
     data: Path
     private: Path
     archive: str
+    parameters: Mapping[str, str] = field(default_factory=dict)
 
     def run(self, *target: str, up_to_gap: bool = False, note: RestoreNote | None = None) -> str:
         """Restore a backup, replay WAL up to a recovery target, and check that every database opens.
@@ -152,7 +162,7 @@ class Recovery:
         Not through Patroni, which would write recovery settings of its own, and replay past the target.
         """
         every = UNREACHABLE | {"unix_socket_directories": str(self.private), "port": PORT} | settings
-        options = [f"-c{name}={value}" for name, value in every.items()]
+        options = [f"-c{name}={value}" for name, value in {**self.parameters, **every}.items()]
         argv = as_postgres(f"{self.programs}/postgres", "-D", self.data, *options)
         (self.private / "log").unlink(missing_ok=True)
         with (

@@ -28,7 +28,7 @@ from .dcs import CONFIG, LEADER, RESTORE, RESTORES, Dcs
 from .facts import Facts, read_facts
 from .maintenance import leave_strict_mode
 from .patroni_api import Api, Json, members
-from .recovery import Recovery, newest_timeline
+from .recovery import Recovery, newest_timeline, recovery_limits
 from .restore_note import RestoreNote
 from .sessions import run
 
@@ -117,7 +117,7 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         refuse_running_leader(dcs)
         try:
             note = keep_former_data(facts, dcs, note)
-            recover(facts, note)
+            recover(facts, dcs, note)
             # If no server ran to tell its timeline: a recovery numbers its own after the newest in the archive.
             note = replace(note, before=note.before or newest_timeline(Path(facts.data)) - 1)
         except (Failed, OSError) as error:
@@ -168,13 +168,14 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
     return note
 
 
-def recover(facts: Facts, note: RestoreNote) -> None:
-    """Bring this member's data to the recovery target. Raises Failed, OSError."""
+def recover(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
+    """Bring this member's data to the recovery target. Raises Failed, DcsError, OSError."""
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
     before = note.before or timeline_on_disk(Path(facts.data))
-    print(recovery(facts).run(*note.to, *timeline, note=replace(note, before=before)))
+    today = recovery_limits(json.loads(dcs.texts(CONFIG)[CONFIG])["postgresql"]["parameters"])
+    print(replace(recovery(facts), parameters=today).run(*note.to, *timeline, note=replace(note, before=before)))
 
 
 def timeline_on_disk(data: Path) -> int:
