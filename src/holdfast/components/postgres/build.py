@@ -50,7 +50,7 @@ MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
     *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
-    *("former_data", "pinned", "replay"),
+    *("former_data", "limits", "pinned", "replay"),
 )
 SCRIPTS = ("check", "login", "rewind", "promoted")
 
