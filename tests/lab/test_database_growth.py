@@ -119,7 +119,7 @@ def test_a_restore_that_fails_leaves_the_only_server_its_data(database: Database
     assert not cluster.inside("c", "find", "/var/lib/postgresql", "-maxdepth", "2", "-name", "*.before-*")
 
 
-@only("postgres", reason="the database plays no part")
+@only("postgres", reason="shared files do not depend on the database")
 def test_a_failed_create_on_the_only_brick_fails_no_backup_and_heals(database: Database) -> None:
     with failed_create(database.cluster):
         database.cluster.holdfast("backup", "run", "-y", timeout_s=APPLY_S)
