@@ -162,6 +162,7 @@ def test_the_promise_goes_before_the_fence() -> None:
     assert decide(ME, VIEW, replace(FENCE, asked=0), heard).act == "retract", "a request may be under way"
     written = replace(VIEW, promises={"b": Note("", 0, 72)})
     assert decide(ME, written, replace(FENCE, asked=0), heard).act == "unfence"
+    assert decide(ME, written, replace(FENCE, asked=900_000), heard).act == "unfence", "the dcs was emptied"
 
 
 def test_an_unused_fence_ends_in_time() -> None:

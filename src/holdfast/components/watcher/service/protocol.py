@@ -255,7 +255,8 @@ def _harmless(me: Self, view: Snapshot, fence: Fence) -> str:
 
 def _take_down(me: Self, fence: Fence, own: Note, why: str, guards: tuple[Compare, ...]) -> Decision:
     """Take the promise back, then the fence down. A request to promise that is still on its way must fail first."""
-    if own.about or (fence.asked >= 0 and own.revision <= fence.asked):
+    # Revisions only grow: a lower one is from a dcs that has lost its data since.
+    if own.about or own.revision == fence.asked:
         key = f"our:{PROMISES}{me.name}"
         txn = Txn((*guards, Compare(key, own.revision)), ((key, _note("", 0)),))
         return Decision("retract", f"{why}: taking the promise back", txn)
