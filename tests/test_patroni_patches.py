@@ -1,5 +1,6 @@
 """The run-time patches to Patroni: each is applied only if it fits, and `status` says what is lost otherwise."""
 
+import json
 import os
 import subprocess
 import sys
@@ -32,6 +33,51 @@ DCS = """
 class StoreClient:
     def _ensure_version_prefix(self, base_uri, **kwargs):
         self.version_prefix, self._cluster_version = "asked", ()
+    def _check_cluster_raft_term(self, cluster_id, value):
+        if value < self._raft_term:
+            raise LookupError
+    def _prepare_request(self, kwargs, params, method):
+        self.http.urlopen
+    def api_execute(self, path, method, params, timeout):
+        self.machines_cache
+"""
+HA = """
+class Ha:
+    def is_healthiest_node(self):
+        return self.cluster.failover, self.state_handler.is_primary
+    def _run_cycle(self):
+        self.cluster.config, self.dcs.set_config_value
+    def fetch_node_status(self, member):
+        self.patroni.request
+"""
+REQUEST = """
+import json, types
+class PatroniRequest(dict):
+    def request(self, method, url, body=None, **kwargs):
+        return types.SimpleNamespace(data=json.dumps(self[url.partition("/")[0]]))
+    urlopen = request
+"""
+# Is shown term 2 after term 4; prints the term that it knows in the end.
+LOWER_TERM = """
+import threading
+from patroni import request
+from patroni.dcs import store
+client = store.StoreClient()
+vars(client).update(_raft_term=4, machines_cache="abc", http=request.PatroniRequest(ANSWERS))
+try:
+    client._check_cluster_raft_term("same", 2)
+except LookupError:
+    [each.join() for each in threading.enumerate() if each.daemon]
+    print(client._raft_term)
+"""
+ELECTION = """
+from types import SimpleNamespace as Has
+from patroni import ha, request
+own = ha.Ha()
+own.cluster = Has(config=KNOWN == "config", failover=KNOWN == "failover")
+own.state_handler = Has(is_primary=lambda: KNOWN == "leads")
+own.patroni = Has(request=request.PatroniRequest(ANSWERS))
+print(own.is_healthiest_node())
 """
 # Prints the effects of the patches that it finds.
 PATRONI = """
@@ -53,20 +99,23 @@ print(*(name for name, found in (effects | {"reload": server.reloaded}).items() 
 LEADER = '{"state": "running", "role": "primary"}\n{}\n'
 
 
-def start(folder: Path, old: str = "", new: str = "") -> tuple[set[str], str]:
+def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tuple[set[str], str]:
     """Start a Patroni in which a text is replaced; return the patches in effect, and what the probe would read."""
     texts = {
         "lib/sitecustomize.py": program("holdfast.components.postgres", "sitecustomize"),
         "lib/patroni/api.py": API.replace(old, new),
         "lib/patroni/dcs/store.py": DCS.replace(old, new),
-        "bin/patroni": PATRONI,
+        "lib/patroni/ha.py": HA,
+        "lib/patroni/request.py": REQUEST,
+        "facts.json": json.dumps({"name": "a", "members": {"a": "a", "b": "b"}}),
+        "bin/patroni": main,
     }
     for name, text in texts.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
     report = folder / "unpatched.json"
     told = {"PYTHONPATH": folder / "lib", "DCS_PROTOCOL": "store", "DCS_GATEWAY": "/v3", "UNPATCHED_FILE": report}
-    env = {"PATH": os.environ["PATH"]} | {name: str(each) for name, each in told.items()}
+    env = {"PATH": os.environ["PATH"], "FACTS_FILE": "facts.json"} | {name: str(each) for name, each in told.items()}
     done = subprocess.run(
         [sys.executable, folder / "bin/patroni"], capture_output=True, text=True, env=env, cwd=folder
     )
@@ -99,3 +148,31 @@ def test_patroni_starts_without_a_patch_that_does_not_fit(
     reading = read_postgres(Output(0, LEADER + report))
     assert (reading.state, reading.role) == (State.OK, "leader")
     assert words in reading.warnings[Code.ENGINE_PATCH_SKIPPED]
+
+
+@pytest.mark.parametrize(("of_quorum", "known"), [("2", "2"), ("4", "4"), ("", "4")])
+def test_only_a_quorum_lowers_the_raft_term(of_quorum: str, known: str, tmp_path: Path) -> None:
+    answers = {"b": {"error": "no leader"}, "c": {"header": {"raft_term": of_quorum}} if of_quorum else {}}
+    assert start(tmp_path, main=f"ANSWERS = {answers}{LOWER_TERM}") == ({known}, "")
+
+
+def replica(timeline: int, lsn: int) -> dict[str, object]:
+    return {"role": "replica", "timeline": timeline, "xlog": {"received_location": lsn, "replayed_location": 1}}
+
+
+@pytest.mark.parametrize(
+    ("other", "known", "may_lead"),
+    [
+        (replica(2, 50), "", True),
+        (replica(2, 51), "", False),
+        (replica(3, 40), "", False),
+        ({"role": "primary", "timeline": 2, "xlog": {"location": 50}}, "", False),
+        ({"role": "replica", "state": "starting"}, "", False),
+        ({"role": "uninitialized"}, "", True),
+        (None, "", False),
+        *((None, each, True) for each in ("config", "failover", "leads")),
+    ],
+)
+def test_who_may_lead_first_in_an_empty_dcs(other: object, known: str, may_lead: bool, tmp_path: Path) -> None:
+    answers = {"a": replica(2, 50), "b": other}
+    assert start(tmp_path, main=f"ANSWERS, KNOWN = {answers}, {known!r}{ELECTION}") == ({str(may_lead)}, "")

@@ -43,6 +43,34 @@ def test_a_damaged_store_of_the_dcs_is_put_aside(cluster: LabCluster, measured: 
     measured("a member with a damaged store is back (s)", cluster.ready(REJOINED_S))
 
 
+def empty_the_dcs(cluster: LabCluster) -> None:
+    for host in cluster.hosts:
+        cluster.inside(host, "sh", "-ec", f"systemctl stop etcd; rm -r /var/lib/etcd/{cluster.design.spec.name}")
+    for host in cluster.hosts:
+        cluster.inside(host, "systemctl", "start", "--no-block", "etcd")
+
+
+@pytest.mark.long
+@only("postgres", reason="Galera keeps nothing in the dcs")
+def test_no_commit_is_lost_with_all_data_of_the_dcs(cluster: LabCluster) -> None:
+    empty_the_dcs(cluster)
+    sync = ("sh", "-c", f". /etc/profile.d/holdfast-etcd.sh; etcdctl get /holdfast/{cluster.design.spec.name}/sync")
+    waited(lambda: '"quorum":1' in cluster.inside("a", *sync, check=False), REJOINED_S, "both replicas vote again")
+    leader, (behind, other) = cluster.leader("postgres", seen=cluster.healthy()), followers(cluster, "postgres")
+    # Once more, but only a replica that has missed a commit is there to take the leader key.
+    cluster.inside(behind, "systemctl", "stop", "patroni")
+    cluster.inside(leader, *PSQL, "CREATE TABLE acknowledged ()")
+    for host in (other, leader):
+        cluster.inside(host, "systemctl", "stop", "patroni")
+    empty_the_dcs(cluster)
+    cluster.inside(behind, "systemctl", "start", "--no-block", "patroni")
+    refusal = ("journalctl", "-qu", "patroni", f"--since=@{time.time():.0f}", "--grep", "may lack commits")
+    waited(lambda: bool(cluster.inside(behind, *refusal, check=False)), REJOINED_S, "it refuses to lead")
+    for host in (other, leader):
+        cluster.inside(host, "systemctl", "start", "patroni")
+    cluster.inside(cluster.leader("postgres", seen=cluster.healthy()), *PSQL, "DROP TABLE acknowledged")
+
+
 @pytest.mark.long
 @only("postgres", reason="Galera has no slots; `test_database_failover.py` has a member of it copied anew")
 def test_an_import_while_a_replica_is_off_costs_its_slot_and_not_the_disk(

@@ -159,6 +159,7 @@ def _facts(context: Context) -> dict[str, object]:
     return {name: getattr(names, name) for name in same} | {
         "name": context.host.name,
         "url": api_url(context),
+        "members": {peer.name: f"https://{peer.address}:{names.api_port}" for peer in context.peers},
         "conninfo": names.conninfo(),
         "roles": names.roles,
         "segment_mb": SEGMENT_MB,

@@ -1,6 +1,6 @@
 """What the programs must know about the member that they work for."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.host import records
@@ -16,7 +16,7 @@ class Facts:
     ``conninfo``: what ``psql -d`` takes here. ``tls``: the folder of its certificates. ``run``, ``upkeep``: the
     runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of its members, the nearest first; the
     database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without backups.
-    ``roles``: the file with the roles and their passwords.
+    ``roles``: the file with the roles and their passwords. ``members``: the API of each one at this site.
 
     Marker files: ``held`` says why this member waits during a restore, ``bootstrap_note`` how far the bootstrap of a
     new cluster is. ``unfinished`` exists until that has ended. ``strict`` exists while a restore has switched
@@ -43,6 +43,7 @@ class Facts:
     prefix: str
     archive: str
     roles: str
+    members: dict[str, str] = field(default_factory=dict)
 
     @property
     def archived(self) -> Path:

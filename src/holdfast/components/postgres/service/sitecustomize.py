@@ -1,4 +1,4 @@
-"""Three patches to Patroni. Python loads this module before Patroni, and before nothing that Patroni starts.
+"""Patches to Patroni. Python loads this module before Patroni, and before nothing that Patroni starts.
 
 They rely on Patroni's private names, and an update may change those. So each first checks what it replaces and reads.
 A patch that does not fit is left out: Patroni starts without it, and `holdfast status` says what is lost.
@@ -6,13 +6,18 @@ A patch that does not fit is left out: Patroni starts without it, and `holdfast 
 
 import inspect
 import json
+import logging
 import os
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+LOG = logging.getLogger("patroni.holdfast")
+REQUEST_TIMEOUT_S = 2.0
 
 
 def expect(owner: type, name: str, *parameters: str, uses: tuple[str, ...] = ()) -> None:
@@ -37,13 +42,18 @@ def answer_at_once() -> None:
     handler.disable_nagle_algorithm = True
 
 
+def dcs_client() -> Any:
+    """Return the class of Patroni's client for the dcs."""
+    protocol = os.environ["DCS_PROTOCOL"]
+    return getattr(import_module(f"patroni.dcs.{protocol}"), f"{protocol.capitalize()}Client")
+
+
 def skip_dcs_version() -> None:
     """Tell Patroni where the gateway of the dcs is.
 
     It would ask for the cluster version, which a new dcs does not know until each of its members has been up once.
     """
-    protocol, gateway = os.environ["DCS_PROTOCOL"], os.environ["DCS_GATEWAY"]
-    client = getattr(import_module(f"patroni.dcs.{protocol}"), f"{protocol.capitalize()}Client")
+    client, gateway = dcs_client(), os.environ["DCS_GATEWAY"]
     expect(client, "_ensure_version_prefix", "base_uri", "kwargs", uses=("version_prefix", "_cluster_version"))
 
     def ensure_version_prefix(self: Any, *_args: object, **_kwargs: object) -> None:
@@ -76,11 +86,91 @@ def reload_certificates() -> None:
     server.get_certificate_serial_number, server.reload_config = certificates, reload
 
 
+def accept_new_dcs() -> None:
+    """Let Patroni use a dcs that has lost all its data, and restarts its Raft terms under the same cluster id.
+
+    Patroni refuses every answer with a lower term than it has seen, as that member may be cut off. That stays so.
+    (A new cluster id would do, but members that start empty have no way to agree on one.)
+    """
+    client = dcs_client()
+    expect(client, "_check_cluster_raft_term", "cluster_id", "value", uses=("_raft_term",))
+    expect(client, "_prepare_request", "kwargs", "params", "method", uses=("http", "urlopen"))
+    expect(client, "api_execute", "path", "method", "params", "timeout", uses=("machines_cache",))
+    check, asking = client._check_cluster_raft_term, threading.Thread()
+
+    def check_term(self: Any, cluster_id: object, value: object) -> None:
+        nonlocal asking
+        try:
+            check(self, cluster_id, value)
+        except Exception:
+            # In the background: a member that is cut off must not use up the time for renewing the lease.
+            if not asking.is_alive():
+                asking = threading.Thread(target=learn_term, args=(self,), daemon=True)
+                asking.start()
+            raise
+
+    client._check_cluster_raft_term = check_term
+
+
+def learn_term(client: Any) -> None:
+    """Lower the term that a client knows, if a linearizable read has a lower one: only a quorum answers that."""
+    # Before the read: an election while its answer is on the way proves nothing.
+    known, any_key = client._raft_term, json.dumps({"key": "AA==", "serializable": False})
+    for member in client.machines_cache:
+        with suppress(Exception):
+            url = f"{member}{os.environ['DCS_GATEWAY']}/kv/range"
+            answer = client.http.urlopen("POST", url, body=any_key, timeout=REQUEST_TIMEOUT_S, retries=0)
+            if (term := int(json.loads(answer.data)["header"]["raft_term"])) < known:
+                client._raft_term = term
+                LOG.warning("the dcs has lost its data: a quorum is at term %d, after %d", term, known)
+            return
+
+
+def guard_first_election() -> None:
+    """Keep a replica from taking the leader key of an empty dcs, unless it is known to have all commits.
+
+    Without the sync key Patroni elects any replica that hears of no better one; after a restart it asks nobody.
+    """
+    ha, facts = import_module("patroni.ha").Ha, Path(os.environ["FACTS_FILE"])
+    expect(ha, "is_healthiest_node", uses=("cluster", "failover", "state_handler", "is_primary"))
+    expect(ha, "_run_cycle", uses=("cluster", "config", "set_config_value"))
+    expect(ha, "fetch_node_status", "member", uses=("patroni", "request"))
+    expect(import_module("patroni.request").PatroniRequest, "request", "method", "url", "body", "kwargs")
+    is_healthiest = ha.is_healthiest_node
+
+    def is_healthiest_node(self: Any) -> bool:
+        # The first leader writes the configuration back. The failover key is an operator's choice.
+        is_decided = self.cluster.config or self.cluster.failover or self.state_handler.is_primary()
+        if not is_decided and (why := why_not_first(self.patroni.request, json.loads(facts.read_text()))):
+            LOG.warning("the dcs is empty, and this member may lack commits: %s", why)
+            return False
+        return bool(is_healthiest(self))
+
+    ha.is_healthiest_node = is_healthiest_node
+
+
+def why_not_first(client: Any, facts: dict[str, Any]) -> str:
+    """Return why this member must not lead; "" if all members with data are replicas, and none is ahead."""
+    positions = {}
+    for name, url in facts["members"].items():
+        try:
+            said = json.loads(client.request("GET", f"{url}/patroni", timeout=REQUEST_TIMEOUT_S, retries=0).data)
+            if said["role"] != "uninitialized":
+                wal = said["xlog"]
+                positions[name] = int(said["timeline"]), max(wal["received_location"], wal["replayed_location"])
+        except Exception:
+            return f"{name} does not answer as a replica; if it is lost for good, patronictl failover picks a leader"
+    own = positions.get(facts["name"], (0, 0))
+    return next((f"{name} is ahead" for name, each in positions.items() if each > own), "")
+
+
 # Each patch, and what is lost without it.
 PATCHES: dict[Callable[[], None], str] = {
     answer_at_once: "health checks and elections take 40 ms longer per request",
     skip_dcs_version: "a new cluster cannot start until every dcs member has been up once",
     reload_certificates: "its API may need a restart to use new certificates",
+    accept_new_dcs: "it may need a restart if the dcs loses all its data",
+    guard_first_election: "a replica that lacks commits may be elected if the dcs loses all its data",
 }
 
 
