@@ -89,8 +89,12 @@ def tell_dead_targets(ctx: RunContext, start: Layout, transfers: Sequence[Transf
     for each in start.transfers:
         if each not in transfers and each.source in keepers(layout_of(ctx.design), each.component):
             for _, history in _histories(ctx, each.component, each.source):
-                if history.immutable:
-                    ctx.say(f"{history.folder} on {each.source} lacks what {each.target} got last. {AFTER_A_GAP}")
+                _tell_gap(ctx, history, each.source, dead=each.target)
+
+
+def _tell_gap(ctx: RunContext, history: History, keeper: str, dead: str) -> None:
+    if history.immutable:
+        ctx.say(f"{history.folder} on {keeper} lacks what {dead} got last. {AFTER_A_GAP}")
 
 
 async def is_lost(ctx: RunContext, transfer: Transfer) -> bool:
@@ -157,8 +161,8 @@ async def catch_up(ctx: RunContext, transfers: Sequence[Transfer]) -> None:
             await target.ask("end")
             if each.source not in ctx.fleet.wires:
                 # Another old keeper cannot help: its files are encrypted with other keys.
-                if forward and history.immutable:
-                    ctx.say(f"{history.folder} on {each.target} lacks what {each.source} got last. {AFTER_A_GAP}")
+                if forward:
+                    _tell_gap(ctx, history, each.target, dead=each.source)
                 if forward and history.backfill and twins.isdisjoint(ctx.fleet.wires):
                     ctx.say(f"{each.component} on {each.target} has only what the hosts can send again")
                 continue
