@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,7 @@ from holdfast.components.postgres.service.recovery_target import new_note
 from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host import commands, files, records
+from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.model.probes import Output
 from sqlkit import Keys, facts
@@ -114,11 +116,11 @@ def test_nothing_is_restored_while_a_leader_renews_its_lease(own: Facts, monkeyp
 def test_a_failed_recovery_gives_the_lead_back_and_removes_its_data(
     own: Facts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dcs = Cluster({})
+    dcs = Cluster({"config": "{}"})
     monkeypatch.setattr(restore, "recover", fail)
     with pytest.raises(Failed, match="no room; the cluster is as it was before, led by a"):
         restore.restore(own, dcs, NOTE)
-    assert (dcs.keys, Path(own.data).exists()) == ({"leader": "a"}, False)
+    assert (dcs.keys, Path(own.data).exists()) == ({"config": "{}", "leader": "a"}, False)
 
 
 ALONE = replace(NOTE, former="b", since="2026-12-18T14:03:00+00:00")
@@ -157,11 +159,27 @@ def test_a_failed_recovery_leaves_the_only_server_its_data(
     own: Facts, monkeypatch: pytest.MonkeyPatch, former: str, outcome: str
 ) -> None:
     monkeypatch.setattr(restore, "recover", overwrite)
-    dcs = Cluster({})
+    dcs = Cluster({"config": "{}"})
     with pytest.raises(Failed, match=f"zst error; {outcome}"):
         restore.restore(own, dcs, replace(ALONE, former=former))
     assert start.may_start(own, dcs)
     assert [each.name for each in Path(own.data).iterdir()] == ["base"]
+
+
+@pytest.mark.parametrize("step", ["todays_limits", "recover", "prepare_acceptance"])
+@pytest.mark.parametrize("error", [DcsError, ValueError])
+def test_any_failure_before_the_acceptance_rolls_back(
+    own: Facts, monkeypatch: pytest.MonkeyPatch, step: str, error: type[Exception]
+) -> None:
+    monkeypatch.setattr(restore, "recover", lambda *_: None)
+    monkeypatch.setattr(restore, step, Mock(side_effect=error("why")))
+    with pytest.raises(Failed, match="why; the cluster is as it was before"):
+        restore.restore(own, Cluster({"config": "{}"}), ALONE)
+    assert Path(own.data, "base").exists()
+
+
+def test_a_rollback_without_the_dcs_says_what_to_do(own: Facts) -> None:
+    assert "restore --undo" in restore.try_roll_back(own, Keys(None), ALONE)
 
 
 @pytest.mark.parametrize(("past", "left"), [([], "base"), ([NOTE], "base"), ([ALONE], "restored")])
@@ -181,10 +199,10 @@ def test_without_room_the_only_data_is_overwritten_only_on_request(
     monkeypatch.setattr(former_data, "require_room", fail)
     monkeypatch.setattr(restore, "recover", overwrite)
     with pytest.raises(Failed, match=r"no room.*--without-undo.*as it was before"):
-        restore.restore(own, Cluster({}), ALONE)
+        restore.restore(own, Cluster({"config": "{}"}), ALONE)
     assert not Path(own.data, "half").exists()
     with pytest.raises(Failed, match="zst error; no member can lead with the former data"):
-        restore.restore(own, Cluster({}), replace(ALONE, without_undo=True))
+        restore.restore(own, Cluster({"config": "{}"}), replace(ALONE, without_undo=True))
 
 
 def test_a_leader_whose_last_wal_is_not_archived_leads_again(own: Facts, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ import json
 import shutil
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -82,7 +82,7 @@ def hold(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     except Failed as error:
         if note.former in (facts.name, "") and not note.without_undo:
             why = f"--undo could not bring the last commits back ({error}): mend that, or add --without-undo"
-            raise Failed(f"{why}; {roll_back(facts, dcs, note)}") from error
+            raise Failed(f"{why}; {try_roll_back(facts, dcs, note)}") from error
         # Damaged data may be the very reason for the restore.
         print(f"--undo may lack the last commits: {error}")
         files.replace(facts.archived, str(error))
@@ -116,13 +116,16 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         dcs.change({RESTORE: note.as_text()})
         refuse_running_leader(dcs)
         try:
+            limits = todays_limits(dcs)
             note = keep_former_data(facts, dcs, note)
-            recover(facts, dcs, note)
+            recover(facts, note, limits)
             # If no server ran to tell its timeline: a recovery numbers its own after the newest in the archive.
             note = replace(note, before=note.before or newest_timeline(Path(facts.data)) - 1)
-        except (Failed, OSError) as error:
-            raise Failed(f"{error}; {roll_back(facts, dcs, note)}") from error
-        accept(facts, dcs, note)
+            keys = prepare_acceptance(facts, dcs, note)
+        except Exception as error:
+            raise Failed(f"{error}; {try_roll_back(facts, dcs, note)}") from error
+        # No rollback from here on: a write that got no answer may have been made, and this member may lead already.
+        dcs.change(keys, delete=OUTDATED)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
     print(f"{leader} leads with the restored data; the others follow", flush=True)
     if leader == facts.name:
@@ -168,14 +171,19 @@ def keep_former_data(facts: Facts, dcs: Dcs, note: RestoreNote) -> RestoreNote:
     return note
 
 
-def recover(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
-    """Bring this member's data to the recovery target. Raises Failed, DcsError, OSError."""
+def todays_limits(dcs: Dcs) -> dict[str, str]:
+    """Return the `recovery_limits` of the cluster. Raises DcsError."""
+    config = json.loads(dcs.texts(CONFIG)[CONFIG])
+    return recovery_limits(config.get("postgresql", {}).get("parameters", {}))
+
+
+def recover(facts: Facts, note: RestoreNote, limits: Mapping[str, str]) -> None:
+    """Bring this member's data to the recovery target. Raises Failed, OSError."""
     stop_server(facts)
     print("restoring the backup and replaying WAL", flush=True)
     timeline = ("--timeline", str(note.timeline)) if note.timeline else ()
     before = note.before or timeline_on_disk(Path(facts.data))
-    today = recovery_limits(json.loads(dcs.texts(CONFIG)[CONFIG])["postgresql"]["parameters"])
-    print(replace(recovery(facts), parameters=today).run(*note.to, *timeline, note=replace(note, before=before)))
+    print(replace(recovery(facts), parameters=limits).run(*note.to, *timeline, note=replace(note, before=before)))
 
 
 def timeline_on_disk(data: Path) -> int:
@@ -187,8 +195,8 @@ def timeline_on_disk(data: Path) -> int:
 # Afterwards
 
 
-def accept(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
-    """Make the restored data the cluster's: this member leads, and the others follow once it does."""
+def prepare_acceptance(facts: Facts, dcs: Dcs, note: RestoreNote) -> dict[str, str]:
+    """Flush the restored data; return the keys by which this member leads with it, and the others follow."""
     config = json.loads(dcs.texts(CONFIG)[CONFIG])
     if config.get("synchronous_mode") and not note.alone:
         # Commits wait until a replica has the restored data too. The file is written as the owner of its folder, who
@@ -197,7 +205,7 @@ def accept(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
         config[STRICT] = True
     # The dcs must not know of data, or of a marker, that a power cut can take back.
     files.flush(Path(facts.data), Path(facts.strict).parent)
-    dcs.change(accepted(facts.name, note, config, dcs.past_restores()), delete=OUTDATED)
+    return accepted(facts.name, note, config, dcs.past_restores())
 
 
 def accepted(name: str, note: RestoreNote, config: Json, past: Sequence[RestoreNote]) -> dict[str, str]:
@@ -234,6 +242,14 @@ def undo(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
     """Cancel a restore that has not ended."""
     if dcs.pending_restore():
         print(roll_back(facts, dcs, note))
+
+
+def try_roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
+    """Roll back after a failure, which a second one must not hide; return the outcome as a sentence."""
+    try:
+        return roll_back(facts, dcs, note)
+    except (Failed, DcsError, OSError) as error:
+        return f"the rollback has failed too ({error}): if the database stays down, run holdfast restore --undo"
 
 
 def roll_back(facts: Facts, dcs: Dcs, note: RestoreNote) -> str:
