@@ -16,7 +16,7 @@ from holdfast.components.postgres.service import former_data, maintenance, parti
 from holdfast.components.postgres.service.facts import Facts
 from holdfast.components.postgres.service.recovery import Recovery, recovery_limits
 from holdfast.components.postgres.service.recovery_target import new_note
-from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY
+from holdfast.components.postgres.service.replay import ARCHIVE_END, ENDED_TOO_EARLY, room_for_prepared
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.host import commands, files, records
 from holdfast.host.dcs import DcsError
@@ -303,6 +303,12 @@ def test_a_recovery_gets_todays_limits_but_keeps_room_for_prepared_transactions(
     found = recovery_limits({"max_connections": 150, "max_prepared_transactions": 0, "archive_command": "false"})
     assert (found["max_connections"], found["max_wal_senders"]) == ("150", "10")
     assert found.keys().isdisjoint({"max_prepared_transactions", "archive_command"})
+
+
+@pytest.mark.parametrize(("had", "gets"), [(0, "1"), (10, "20")])
+def test_a_replay_without_room_for_a_prepared_transaction_gets_more(had: int, gets: str) -> None:
+    log = f'HINT:  Increase "max_prepared_transactions" (currently {had}).'
+    assert (room_for_prepared(log), room_for_prepared(RESTORED)) == ({"max_prepared_transactions": gets}, {})
 
 
 def test_a_target_after_the_last_write_replays_all_wal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

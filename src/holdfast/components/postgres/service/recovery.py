@@ -16,7 +16,14 @@ from holdfast.host.waiting import FOREVER, holds_within
 
 from .limits import LIMITS
 from .postmaster import why_it_ended
-from .replay import ENDED_TOO_EARLY, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
+from .replay import (
+    ENDED_TOO_EARLY,
+    missing_wal,
+    room_for_prepared,
+    stop_at_last_record,
+    take_archive_end,
+    why_it_failed,
+)
 from .restore_note import RestoreNote
 from .sessions import CONNECTABLE, SUPERUSER, as_postgres, environment_of, psql, run
 
@@ -153,6 +160,8 @@ class Recovery:
         with self._server(**UNARCHIVED, **settings) as is_up:
             if is_up:
                 self._open_databases()
+        if not is_up and (room := room_for_prepared(self._log())):
+            return self._replay(**(settings | room))
         return is_up
 
     @contextmanager

@@ -18,6 +18,7 @@ LAST_COMMIT = re.compile(r"last completed transaction was at log time (.+)")
 LAST_RECORD = re.compile(r"redo done at ([0-9A-F]+/[0-9A-F]+)")
 FETCHED = re.compile(r'restored log file "([0-9A-F]{24})" from archive')
 TARGET_TIME = re.compile(r"starting point-in-time recovery to (\d{4}-.+)")
+TOO_MANY_PREPARED = re.compile(r'HINT:  Increase "?max_prepared_transactions"? \(currently (\d+)\)')
 UNREADABLE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
 
 
@@ -68,6 +69,15 @@ def stop_at_last_record(log: str) -> dict[str, str]:
     # The server refuses even an empty target after another one, and Patroni's settings of a replica have them all.
     others = dict.fromkeys((f"recovery_target{kind}" for kind in ("", "_name", "_time", "_xid")), "")
     return others | {"recovery_target_lsn": found[1]}
+
+
+def room_for_prepared(log: str) -> dict[str, str]:
+    """Return the settings for another replay if this one had no room for a prepared transaction; else none.
+
+    The limit may have been higher in between than both in the backup and today.
+    """
+    found = TOO_MANY_PREPARED.search(log)
+    return {"max_prepared_transactions": str(2 * int(found[1]) or 1)} if found else {}
 
 
 def why_it_failed(log: str) -> str:

@@ -23,7 +23,15 @@ from holdfast.host.waiting import FOREVER, polls
 from .partial_restore import dump, only_one_with, restore_database, restore_table
 from .postmaster import remove_stale_pid_file
 from .recovery import UNREACHABLE
-from .replay import ENDED_TOO_EARLY, last_commit, missing_wal, stop_at_last_record, take_archive_end, why_it_failed
+from .replay import (
+    ENDED_TOO_EARLY,
+    last_commit,
+    missing_wal,
+    room_for_prepared,
+    stop_at_last_record,
+    take_archive_end,
+    why_it_failed,
+)
 from .sessions import (
     CONNECTABLE,
     SUPERUSER,
@@ -156,7 +164,8 @@ def comes_up(data: Path, settings: dict[str, str], log: Path) -> bool:
             return True
         if not (data / "postmaster.pid").exists():
             break
-    return False
+    room = room_for_prepared(log.read_text(errors="replace"))
+    return bool(room) and comes_up(data, settings | room, log)
 
 
 def stop(data: Path) -> None:
