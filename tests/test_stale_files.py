@@ -8,7 +8,14 @@ from holdfast.components.restic.service.repository import is_harmless
 
 
 @pytest.mark.parametrize(
-    "form", ["incomplete metadata for {0}: xattr.list {0}", "failed to save {0}: read {0}", "open {0}", "lstat {0}"]
+    "form",
+    [
+        "incomplete metadata for {0}: xattr.list {0}",
+        "failed to save {0}: read {0}",
+        "open {0}",
+        "lstat {0}",
+        "readdirnames {0} failed: readdirent {0}",
+    ],
 )
 def test_only_a_stale_file_without_contents_is_harmless(tmp_path: Path, form: str) -> None:
     def harmless(why: str) -> list[str]:

@@ -35,8 +35,8 @@ STANDING_IN = " (shared)"
 VANISHED = "no such file or directory"
 # ESTALE, with the path. A name that is not UTF-8 arrives changed, and would seem to be gone.
 STALE = re.compile(
-    r"error: (?:(?:incomplete metadata for|failed to save) /.+: |openfile for readdirnames failed: )?"
-    r"(?:lstat|stat|open|read|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
+    r"error: (?:(?:incomplete metadata for|failed to save|readdirnames) /.+: |openfile for readdirnames failed: )?"
+    r"(?:lstat|stat|open|read|readdirent|xattr\.list) (/[^\ufffd]+): stale NFS file handle"
 )
 # What restic prints after an error that it did not expect: a function, then its place in the source.
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
