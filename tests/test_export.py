@@ -3,13 +3,15 @@
 import os
 import tarfile
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
 from clikit import Desk, a_shop
 from holdfast.components.galera.dump_loading import DUMP_COMMAND
 from holdfast.components.galera.service.facts import LARGE_PACKETS
+from holdfast.host.errors import Failed
+from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import Exit
 from holdfast.moving.uploads import Size, spread, uploads
 
@@ -50,3 +52,13 @@ def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> 
 
 def test_mariadb_exports_rows_as_large_as_it_restores() -> None:
     assert LARGE_PACKETS in DUMP_COMMAND[2].split()
+
+
+@pytest.mark.parametrize(
+    ("why", "passes"), [("Stale file handle", 3), ("No such file or directory", 3), ("Input/output error", 1)]
+)
+def test_only_a_file_that_was_deleted_under_tar_repeats_the_packing(why: str, passes: int) -> None:
+    pack = Mock(side_effect=Failed(f"tar: f: Read error at byte 0, while reading 3 bytes: {why}"))
+    with pytest.raises(Failed, match=why):
+        despite_deletions(pack, Failed)
+    assert pack.call_count == passes

@@ -10,6 +10,7 @@ import typer
 from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, open_cluster, without_standby
 from holdfast.cli.terminal import say
 from holdfast.host import files
+from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions
 from holdfast.moving.database import Database, database_of, has_database
@@ -19,6 +20,7 @@ from holdfast.moving.uploads import size_of, upload_folders
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.views.text import counted, listed
+from holdfast.wire.base import WireError
 
 
 def export(
@@ -64,7 +66,8 @@ def _dump(cluster: Cluster, database: Database, target: Path) -> None:
 def _pack(cluster: Cluster, layer: str, folders: Sequence[str], target: Path) -> None:
     say(f"packing {listed(folders)}")
     places = upload_folders(cluster.design, layer, folders[0])
-    host = asyncio.run(_download(cluster, {each.member.host: pack_command(each, folders) for each in places}, target))
+    commands = {each.member.host: pack_command(each, folders) for each in places}
+    host = despite_deletions(lambda: asyncio.run(_download(cluster, commands, target)), WireError)
     say(f"{target.name}: {counted(size_of(target).files, 'file')}")
     own = [each for each in folders if not upload_folders(cluster.design, layer, each)[0].is_shared]
     if own and places[1:]:

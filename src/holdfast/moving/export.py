@@ -11,6 +11,7 @@ DUMP_FILE, FILES_FILE = "database.sql.gz", "files.tar.gz"
 _SEND = 'set -o pipefail; "$@" | nice gzip --fast | base64 --wrap=65536'
 # As the application itself. A shared folder is a link, which only "/." follows. 1: a file changed meanwhile.
 _PACK = """cd "$STATE_DIRECTORY" || exit 2
+export LC_ALL=C
 tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exclude='.import-*' -- "$@" || [ $? = 1 ]
 """
 

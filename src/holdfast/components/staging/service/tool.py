@@ -25,6 +25,7 @@ from pathlib import Path
 
 from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import Failed
+from holdfast.host.packing import despite_deletions
 from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
@@ -125,19 +126,25 @@ def empty(own: Settings) -> None:
         files.make_folder(folder, 0o700, user.pw_uid, user.pw_gid)
 
 
+def copy_code_and_files(own: Settings, settings: str) -> str:
+    """Empty the copy, and give it both; return the digests of the code as JSON. Raises Failed."""
+    empty(own)
+    # By its real name: a release may come meanwhile.
+    copy_folder(own, own.release.resolve(), own.code)
+    listed = json.loads(shell(own, shlex.join((sys.executable, sys.argv[0], settings, "list"))))
+    copy_files(own)
+    return json.dumps(listed["now"])
+
+
 def fill(own: Settings, settings: str, dump: Sequence[str]) -> None:
     """Replace code, files and database; after a failure the copy is empty, and takes no room. Raises Failed."""
     commands.systemctl("stop", *own.units, timeout_s=STOP_TIMEOUT_S).checked()
     try:
-        empty(own)
-        # By its real name: a release may come meanwhile.
-        copy_folder(own, own.release.resolve(), own.code)
-        listed = json.loads(shell(own, shlex.join((sys.executable, sys.argv[0], settings, "list"))))
-        copy_files(own)
+        before = despite_deletions(partial(copy_code_and_files, own, settings), Failed)
         if own.load:
             copy_database(own, dump)
         files.flush(own.folder, own.state)
-        files.replace(own.before, json.dumps(listed["now"]), 0o600)
+        files.replace(own.before, before, 0o600)
         files.replace(own.folder / "made", str(time.time()))
     except BaseException:
         with suppress(OSError):

@@ -1,0 +1,24 @@
+"""Packing a shared folder with tar while applications use it."""
+
+import re
+from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+PASSES = 3
+# GlusterFS opens a file only when it is read, and another host may have deleted it by then.
+DELETED = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No such file or directory)")
+
+
+def despite_deletions(pack: Callable[[], T], failure: type[Exception]) -> T:
+    """Return the result of ``pack``, which begins again if a file was deleted under tar. Raises ``failure``.
+
+    That error cannot be ignored: tar has packed the file as zeros.
+    """
+    for _ in range(PASSES - 1):
+        try:
+            return pack()
+        except failure as error:
+            if not DELETED.search(str(error)):
+                raise
+    return pack()
