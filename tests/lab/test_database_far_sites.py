@@ -11,12 +11,9 @@ from typing import Any
 import pytest
 
 from holdfast.components.valkey.names import names_of
-from holdfast.components.wireguard.build import PROGRAM
 from holdfast.lab.router import ROUND_TRIP_VARIABLE
 from holdfast.lab.topology import OUTSIDE
-from holdfast.model.component import TUNNEL
 from holdfast.model.programs import LIBRARY
-from holdfast.model.site_state import KEPT
 from holdfast.soak.receipts import TABLES, order, wrong_orders
 from holdfast.wire.http import HttpDoor
 from lab.cluster import LabCluster
@@ -24,9 +21,9 @@ from lab.edges import seconds_until
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
 from lab.storage import s3_storage
 from lab.test_database_site_backups import FOLLOWS_S, restore
-from lab.test_database_site_changes import left_of_sites
+from lab.test_database_site_changes import assert_gone, left_of_sites
 from lab.test_history import assert_metrics, write_block, write_lines, writers
-from lab.test_hosts import apply, assert_cleared, cut_apply, trusted_ca
+from lab.test_hosts import apply, cut_apply, trusted_ca
 from lab.tills import requests
 from lab.workloads import ASK
 
@@ -115,16 +112,6 @@ def repositories(cluster: LabCluster, verb: str) -> dict[str, Any]:
     return {each["place"]: each for each in cluster.data("backup", verb)["backups"] if each["database"] == "database"}
 
 
-def assert_gone(cluster: LabCluster, gone: str) -> None:
-    """A host is cleared, and only those of the file are let into the tunnel."""
-    assert_cleared(cluster, gone)
-    cluster.inside(gone, "test", "!", "-e", KEPT)
-    assert TUNNEL not in cluster.inside(gone, "ip", "link")
-    keys = {host: cluster.inside(host, PROGRAM, "show").strip() for host in cluster.hosts}
-    for host, own in keys.items():
-        assert {own, *cluster.inside(host, "wg", "show", TUNNEL, "peers").split()} == set(keys.values())
-
-
 def test_a_standby_of_three_hosts_follows_from_far_away(database: Database, storage: str) -> None:
     cluster = database.cluster
     cluster.file.write_text(spec_of(database.engine, "a", "xyz", storage))
@@ -173,10 +160,11 @@ def test_three_hosts_take_over_and_restore_the_other_sites_bucket(database: Data
     assert orders(database) > earlier
     restore(cluster, "--from", "north", "--to", moment)
     assert orders(database) == earlier
-    mark = database.mark()
-    seconds_until(lambda: database.sql("SELECT id FROM mark", "b", check=False) == mark, FOLLOWS_S)
+    # A row, not a table: a writer may refuse schema changes while another member still copies its data.
+    database.sql("INSERT INTO orders VALUES ('afterwards')")
+    seconds_until(lambda: "afterwards" in database.sql("SELECT name FROM orders", "b", check=False), FOLLOWS_S)
     cluster.healthy(FOLLOWS_S)
-    assert_everywhere(database, earlier)
+    assert_everywhere(database, earlier | {"afterwards"})
 
 
 def test_a_dead_site_is_removed_in_the_middle_of_a_change_of_hosts(database: Database, storage: str) -> None:
