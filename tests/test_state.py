@@ -197,7 +197,8 @@ def test_servers_cannot_read_what_they_keep(desk: Desk) -> None:
     vault = json.loads((desk.folder / ".holdfast/vault.json").read_text())
     kept = b"".join(base64.b64decode(data) for data in desk.machines["a"].kept.values())
     assert kept
-    assert not any(text.encode() in kept for text in (*vault.values(), "vault.json"))
+    # Three or four letters, such as a flag or the cluster's name, turn up in ciphertext by chance.
+    assert not [text for text in (*vault.values(), "vault.json") if len(text) > 4 and text.encode() in kept]
 
 
 def test_a_server_keeps_a_state_when_it_has_all_of_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
