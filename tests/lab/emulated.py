@@ -18,18 +18,21 @@ from holdfast.lab.plan import LabPlan, MachinePlan, bridge_name, gateway, prefix
 KERNEL = "linux-image-cloud-amd64"
 PROGRAMS = {"qemu-system-x86_64": "qemu-system-x86", "debugfs": "e2fsprogs"}
 # After the lab's own hooks, which would switch these off. The kernel is that of the last point release, so that
-# Debian's security archive usually has a newer one.
+# Debian's security archive usually has a newer one. Strong compression and apt's translations only cost time.
 AS_A_PROVIDER = f"""set -eu
 cp --dereference --remove-destination /etc/resolv.conf "$1/etc/resolv.conf"
 chroot "$1" apt-get install --yes --no-install-recommends {KERNEL}/{image.SUITE} initramfs-tools udev kmod \\
     e2fsprogs zstd cloud-init netplan.io apparmor
 echo MODULES=dep > "$1/etc/initramfs-tools/conf.d/modules"
+echo COMPRESSLEVEL=1 > "$1/etc/initramfs-tools/conf.d/compression"
+echo 'Acquire::Languages "none";' > "$1/etc/apt/apt.conf.d/50lab"
 echo '/dev/vda / ext4 defaults 0 1' > "$1/etc/fstab"
 echo 'datasource_list: [NoCloud]' > "$1/etc/cloud/cloud.cfg.d/90-lab.cfg"
 """
 # Arguments: the disk, the tap device, its hardware address. It stands in for a boot loader: each boot takes the
 # kernel that is newest on the disk. With two emulated processors, a kernel may panic while it patches its own code at
-# boot ("Oops: int3"): it then boots again.
+# boot ("Oops: int3"): it then boots again. With random addresses, QEMU may translate the same libraries again for each
+# process. No test cuts this computer's power, so nothing is flushed to its disk.
 BOOT = """
 while :; do
     for file in vmlinuz initrd.img; do
@@ -37,8 +40,9 @@ while :; do
         debugfs -R "dump /boot/$newest $1.$file" "$1"
     done
     qemu-system-x86_64 -accel tcg -cpu Westmere -smp 2 -m 2048 -display none -no-reboot -serial "file:$1.console" \\
-        -kernel "$1.vmlinuz" -initrd "$1.initrd.img" -append 'root=/dev/vda console=ttyS0 mitigations=off panic=5' \\
-        -drive "file=$1,format=raw,if=virtio" -device virtio-rng-pci \\
+        -kernel "$1.vmlinuz" -initrd "$1.initrd.img" \\
+        -append 'root=/dev/vda console=ttyS0 mitigations=off norandmaps panic=5' \\
+        -drive "file=$1,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \\
         -netdev "tap,id=card,ifname=$2,script=no,downscript=no" -device "virtio-net-pci,netdev=card,mac=$3" || exit
 done
 """
