@@ -31,7 +31,7 @@ echo 'datasource_list: [NoCloud]' > "$1/etc/cloud/cloud.cfg.d/90-lab.cfg"
 """
 # Arguments: the disk, the tap device, its hardware address. It stands in for a boot loader: each boot takes the
 # kernel that is newest on the disk. With two emulated processors, a kernel may panic while it patches its own code at
-# boot ("Oops: int3"): it then boots again. With random addresses, QEMU may translate the same libraries again for each
+# boot ("Oops: int3"): it then boots again. With random addresses, QEMU may retranslate the same libraries for each
 # process. No test cuts this computer's power, so nothing is flushed to its disk.
 BOOT = """
 while :; do
