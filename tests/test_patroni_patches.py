@@ -176,3 +176,9 @@ def replica(timeline: int, lsn: int) -> dict[str, object]:
 def test_who_may_lead_first_in_an_empty_dcs(other: object, known: str, may_lead: bool, tmp_path: Path) -> None:
     answers = {"a": replica(2, 50), "b": other}
     assert start(tmp_path, main=f"ANSWERS, KNOWN = {answers}, {known!r}{ELECTION}") == ({str(may_lead)}, "")
+
+
+@pytest.mark.parametrize(("other", "may_lead"), [({"role": "uninitialized"}, True), (replica(1, 40), False)])
+def test_the_only_member_with_data_needs_no_timeline(other: object, may_lead: bool, tmp_path: Path) -> None:
+    answers = {"a": replica(1, 50) | {"timeline": None}, "b": other}
+    assert start(tmp_path, main=f"ANSWERS, KNOWN = {answers}, ''{ELECTION}") == ({str(may_lead)}, "")

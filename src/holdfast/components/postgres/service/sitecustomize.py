@@ -151,8 +151,12 @@ def guard_first_election() -> None:
 
 def why_not_first(client: Any, facts: dict[str, Any]) -> str:
     """Return why this member must not lead; "" if all members with data are replicas, and none is ahead."""
-    positions = {}
-    for name, url in facts["members"].items():
+    positions: dict[str, tuple[int, int]] = {}
+    # This one last, and only if another has data. After an interrupted bootstrap it cannot tell its timeline: Patroni
+    # asks for that as the replication role, which is not there yet.
+    for name, url in sorted(facts["members"].items(), key=lambda each: each[0] == facts["name"]):
+        if name == facts["name"] and not positions:
+            break
         try:
             said = json.loads(client.request("GET", f"{url}/patroni", timeout=REQUEST_TIMEOUT_S, retries=0).data)
             if said["role"] != "uninitialized":
