@@ -55,6 +55,11 @@ def test_the_last_copy_of_data_is_not_given_up(design: Design) -> None:
     assert "valkey@c: no other member is the primary" in found
 
 
+def test_a_host_of_a_standby_site_is_replaced(design: Design) -> None:
+    standby = readings(design) | {Member("postgres", "a"): Reading(State.OK, "standby leader")}
+    assert irreplaceable(design, "c", standby) == ()
+
+
 @pytest.mark.parametrize(("reached", "is_refused"), [("abc", False), ("bc", True)])
 def test_a_replacement_goes_on_while_its_brick_is_healed(reached: str, is_refused: bool) -> None:
     said = {"mounted": True, "copies": {host: host in reached for host in "abc"}, "waiting": 9, "paused": True}

@@ -63,6 +63,6 @@ def violations(readings: Mapping[Member, Reading]) -> tuple[str, ...]:
 
 def irreplaceable(others: Mapping[Member, Reading]) -> str:
     """Say why a member cannot be replaced: without a leader among the others it may have the only whole copy."""
-    if any(reading.role == "leader" for reading in others.values()):
+    if any(reading.role in ("leader", "standby leader") for reading in others.values()):
         return ""
     return "no other member leads, so the newest data may be on its disk alone"
