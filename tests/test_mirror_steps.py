@@ -38,3 +38,10 @@ def test_the_next_step(term: Term, own: State, far: State, step: Step) -> None:
 )
 def test_files_are_replaced_only_from_their_own_origin(own: State, origin: str, may: bool) -> None:
     assert own.may_copy(State(origin=origin).report()) is may
+
+
+def test_a_new_folder_is_no_second_writer() -> None:
+    new = State().report()
+    assert not new.writes
+    assert not new.fenced
+    assert State(term=1).report().writes

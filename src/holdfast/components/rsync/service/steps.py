@@ -28,7 +28,9 @@ class State:
     def report(self) -> Report:
         """Return what the other hosts are told."""
         details = {"origin": self.origin}
-        return Report(self.term, self.is_open, not self.is_open, self.follows, [self.opened], self.until, details)
+        # A new folder is open until its first step, also at the standby site, whose gate lets no upload in.
+        writes = self.is_open and self.term > 0
+        return Report(self.term, writes, not self.is_open, self.follows, [self.opened], self.until, details)
 
     def may_copy(self, source: Report) -> bool:
         """Tell whether a copy may replace these files. A folder that was lost and made again has another origin."""
