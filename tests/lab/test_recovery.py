@@ -43,6 +43,18 @@ def test_a_damaged_store_of_the_dcs_is_put_aside(cluster: LabCluster, measured: 
     measured("a member with a damaged store is back (s)", cluster.ready(REJOINED_S))
 
 
+@pytest.mark.long
+@only("postgres", reason="Galera has nothing like pg_rewind or its role")
+def test_apply_makes_the_rewind_role_that_an_interrupted_bootstrap_lacks(cluster: LabCluster) -> None:
+    leader, psql = cluster.leader("postgres"), ("runuser", "-u", "postgres", "--", "psql", "-XqAtc")
+    granted = "SELECT oid::regprocedure FROM pg_proc WHERE proacl::text LIKE '%rewinder=%' ORDER BY oid"
+    by_patroni = cluster.inside(leader, *psql, granted)
+    assert "pg_read_binary_file" in by_patroni
+    cluster.inside(leader, *psql, "DROP OWNED BY rewinder; DROP ROLE rewinder")
+    cluster.holdfast("apply", "-y")
+    assert cluster.inside(leader, *psql, granted) == by_patroni
+
+
 def empty_the_dcs(cluster: LabCluster) -> None:
     for host in cluster.hosts:
         cluster.inside(host, "sh", "-ec", f"systemctl stop etcd; rm -r /var/lib/etcd/{cluster.design.spec.name}")

@@ -34,6 +34,10 @@ CATALOGUE = """SELECT json_build_object(
     'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
 # How the name of a stand-in ends.
 STAND_IN = "-rotation"
+# What pg_rewind needs. Patroni makes this role at the end of a bootstrap, but not after one that was interrupted.
+REWINDER = "rewinder"
+REWIND_GRANT = f"""GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
+    pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REWINDER};"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +172,8 @@ def statements(role: Role, found: Catalogue) -> list[str]:
         text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
+        elif verb == "CREATE" and role.name == REWINDER:
+            text = f"BEGIN; {text} {REWIND_GRANT} COMMIT;"
         made.append(text)
     if not has_limit(role, found):
         made.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
