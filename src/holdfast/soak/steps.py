@@ -115,13 +115,13 @@ def _add_host(scene: Scene) -> None:
     operator = scene.operator
     operator.edit(lambda document: cluster_file.with_host(document, operator.spec, scene.step.number))
     operator.run("lab", "up")
-    scene.command("apply", "-y", usual_s=70)
+    scene.command("apply", "-y", usual_s=140)
 
 
 def _remove_host(scene: Scene) -> None:
     operator, lab, before = scene.operator, scene.operator.lab(), scene.operator.hosts
     operator.edit(cluster_file.without_added_hosts)
-    scene.command("apply", "-y", usual_s=60)
+    scene.command("apply", "-y", usual_s=140)
     for host in set(before) - set(operator.hosts):
         _scrap(lab, host)
 
