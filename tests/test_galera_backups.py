@@ -2,6 +2,7 @@
 
 import io
 import subprocess
+import time
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -203,3 +204,10 @@ def test_data_are_replaced_and_come_back_wherever_that_was_cut_off(tmp_path: Pat
 def test_a_backup_of_another_place_is_as_good() -> None:
     kept = (full(100, 5), replace(full(200, 9), repository="c"))
     assert base_of(kept, RecoveryTarget("one")).repository == "c"
+
+
+def test_a_repository_that_never_failed_is_listed_again_after_an_hour() -> None:
+    now = time.time()
+    known = Archived("history", at=now, reach=7, listed=now - 3000)
+    assert not archive.is_stale(known, "history", 7)
+    assert archive.is_stale(replace(known, listed=now - 4000), "history", 7)

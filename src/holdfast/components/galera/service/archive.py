@@ -33,6 +33,8 @@ from .store import ask, read_catalog, upload
 BACKUP_UNIT = "galera-backup.service"
 # After this time another member may have archived binlog, too.
 STALE_AFTER_S = 600.0
+# A repository can lose its backups without a failed upload: its host is replaced while nobody writes.
+RELIST_EVERY_S = 3600.0
 # How long a member's state transfer may take.
 SST_TIMEOUT_S = DAY_S
 # mariadb-backup says much when all is well, so only its errors are passed on.
@@ -113,7 +115,7 @@ def archive_binlogs(facts: Facts, history: str, *, relist: bool = False) -> dict
 
 def is_stale(known: Archived | None, history: str, newest: int) -> bool:
     """Tell whether a repository must be asked what it has, before it is given binlog."""
-    if not known or known.history != history or known.why:
+    if not known or known.history != history or known.why or time.time() - known.listed > RELIST_EVERY_S:
         return True
     return newest != known.reach and time.time() - known.at > STALE_AFTER_S
 
@@ -121,12 +123,12 @@ def is_stale(known: Archived | None, history: str, newest: int) -> bool:
 def survey(facts: Facts, history: str, oldest: int) -> dict[str, Archived]:
     """Ask every repository what it has of a history; ``oldest``: see `reach_of`."""
     catalog, silent = read_catalog(facts)
-    found = {}
+    found, now = {}, time.time()
     for repository in facts.places:
         own = [each for each in catalog if each.repository == repository]
         backup = max((each.begun for each in own if each.full and each.history == history), default=0)
         reach = reach_of(own, history, oldest)
-        found[repository] = Archived(history, time.time(), reach, backup, why=silent.get(repository, ""))
+        found[repository] = Archived(history, now, reach, backup, why=silent.get(repository, ""), listed=now)
     return found
 
 

@@ -18,6 +18,7 @@ class Archived:
 
     ``reach``: the last transaction of its binlog, None without a backup. ``backup``: when its newest one began.
     ``gap``: binlog is missing that the server no longer has. ``why`` it accepts no binlog, and ``since`` when.
+    ``listed``: when the repository itself was last asked.
     """
 
     history: str = ""
@@ -27,6 +28,7 @@ class Archived:
     gap: bool = False
     why: str = ""
     since: float = 0
+    listed: float = 0
 
     @property
     def lack(self) -> str:
