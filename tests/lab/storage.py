@@ -89,6 +89,7 @@ def s3_storage(address: str, folder: Path, beside: Path) -> Iterator[str]:
     """Serve a bucket while the block runs, by SeaweedFS; yields the place as a cluster file names it.
 
     What the file names is put beside it. Skips the test where that program is not installed.
+    One at a time: SeaweedFS names its Unix sockets by port alone, so a second one takes them from the first.
     """
     weed = shutil.which("weed")
     if weed is None:
