@@ -155,8 +155,10 @@ def shape(design: Design) -> dict[str, int]:
 
 
 @cache
-def base_shape(*, with_acme: bool) -> dict[str, int]:
-    """The shape without a hostile text; any mail address brings the parts that fetch certificates."""
+def base_shape(*, with_acme: bool, with_files: bool = False) -> dict[str, int]:
+    """The shape without a hostile text. Any mail address brings the parts of ACME, any option of files that layer."""
+    if with_files:
+        return shape(designed(written(("layers", "files", "hosts", "0"), "a")))
     return shape(designed(written(("layers", "edge", "acme"), "me@a.example") if with_acme else json.dumps(BASE)))
 
 
@@ -170,6 +172,7 @@ def test_every_place_is_found() -> None:
 @given(text=HOSTILE)
 @pytest.mark.slow
 @example(text="/\n")
+@example(text="a")
 def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str) -> None:
     document = written(path, text)
     design, faults = attempt(document)
@@ -185,7 +188,7 @@ def test_a_hostile_text_is_refused_in_its_place_or_arrives(path: Path, text: str
         and "domains" not in path
         and path[-1] not in ("durability", "vip", "plain_http", "certificate", "heartbeat")
     ):
-        assert shape(design) == base_shape(with_acme=bool(text) and path[-1] == "acme")
+        assert shape(design) == base_shape(with_acme=bool(text) and path[-1] == "acme", with_files=path[1] == "files")
 
 
 @pytest.mark.parametrize("text", SIGNS)
