@@ -309,7 +309,7 @@ def test_a_public_address_from_outside(address: str, echo: Echo, expected: list[
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
-def test_a_host_echoes_until_it_is_told_to_stop(protocol: str) -> None:
+def test_a_host_echoes_to_the_preflight_alone_until_it_is_told_to_stop(protocol: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         target = Target("a", "127.0.0.1", protocol, free.getsockname()[1])
 
@@ -320,9 +320,11 @@ def test_a_host_echoes_until_it_is_told_to_stop(protocol: str) -> None:
             await over.wait()
             yield b"\n"
 
-        request = {"host": "a", "token": "token", "ports": [(protocol, target.port)]}
+        request = {"host": "a", "token": "token", "ports": [(protocol, target.port)], "hidden": [target.port]}
         events = agent.events(LocalWire(), "echo", request, talk())
         await anext(events)
+        with pytest.raises(TimeoutError if protocol == "tcp" else ConnectionRefusedError):
+            socket.create_connection((target.address, target.port), 0.2)
         found, (stranger, _) = await prober.reach([target]), await Prober(b"other", 0.2).exchange(target)
         over.set()
         assert [event["event"] async for event in events] == ["answer"]

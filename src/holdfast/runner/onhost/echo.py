@@ -18,18 +18,25 @@ VRRP = 112
 # Version 3, an advert, for router 0: filters take it for VRRP, and no router has that number.
 VRRP_HEADER = b"\x31\x00"
 LARGEST_BYTES = 65536
+# As in RFC 5082: our packets start with a TTL that no engine uses, so the kernel can drop those of all others.
+_TTL, _MIN_TTL = 255, 129
+# From linux/in.h.
+_IP_MINTTL = 21
 
 
 def answer(request: Data) -> Data:
     """Listen on ``ports`` until standard input ends; return the addresses from which datagrams have come.
 
-    The event ``ready`` tells which ports are open: others may have a program of their own.
+    The event ``ready`` tells which ports are open: others may have a program of their own. To all but the
+    preflight, the TCP ports in ``hidden`` look like those of a dead host.
     """
     with selectors.DefaultSelector() as selector, ExitStack() as opened:
         ready = []
         for protocol, port in request["ports"]:
             with suppress(OSError):
                 line = opened.enter_context(open_socket(protocol))
+                if protocol == "tcp" and port in request["hidden"]:
+                    line.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, _MIN_TTL)
                 _listen(line, port)
                 selector.register(line, selectors.EVENT_READ)
                 ready.append((protocol, port))
@@ -43,6 +50,7 @@ def open_socket(protocol: str) -> socket.socket:
     kind = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM, "vrrp": socket.SOCK_RAW}[protocol]
     line = socket.socket(socket.AF_INET, kind, VRRP if protocol == "vrrp" else 0)
     line.setblocking(False)
+    line.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, _TTL)
     return line
 
 
@@ -93,7 +101,6 @@ def _answer_stream(selector: selectors.BaseSelector, line: socket.socket, token:
     if piece and data.endswith(question(token)):
         line.send(_reply(token, host, source))
     elif not piece or len(data) > LARGEST_BYTES or not data.startswith(VRRP_HEADER[: len(data)]):
-        # A running cluster may try the ports of a host that is being replaced.
         selector.unregister(line)
         line.close()
 

@@ -123,10 +123,13 @@ class _Examination:
         ]
         public = network.public_targets(self.design, listeners)
         wanted = {*public, *(target for _, target in ways)}
+        # Running engines call a host that is being replaced. A failed TLS handshake costs GlusterFS a good brick too.
+        hidden = {each.port for each in wanted} - {each.port for each in public} if identities.keys() - new else ()
         over = asyncio.Event()
         async with AsyncExitStack() as stack:
             echoes = {
-                host: _Echoes(self._listen(host, wanted, over, stack)) for host in {each.host for each in wanted}
+                host: _Echoes(self._listen(host, wanted, hidden, over, stack))
+                for host in {each.host for each in wanted}
             }
             stack.callback(over.set)
             ready = await self._each(echoes, lambda host, _: echoes[host].ready())
@@ -152,10 +155,10 @@ class _Examination:
             self.found += network.filtered(vip, senders, heard)
 
     def _listen(
-        self, host: str, wanted: Iterable[Target], over: asyncio.Event, stack: AsyncExitStack
+        self, host: str, wanted: Iterable[Target], hidden: Iterable[int], over: asyncio.Event, stack: AsyncExitStack
     ) -> AsyncIterator[Data]:
         ports = sorted({(each.protocol, each.port) for each in wanted if each.host == host})
-        request = {"host": host, "token": self.token, "ports": ports}
+        request = {"host": host, "token": self.token, "ports": ports, "hidden": sorted(hidden)}
         events = agent.events(self.fleet.wires[host], "echo", request, _until(over))
         stack.push_async_exit(aclosing(events))
         return events
