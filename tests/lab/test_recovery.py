@@ -50,9 +50,10 @@ def test_apply_makes_the_rewind_role_that_an_interrupted_bootstrap_lacks(cluster
     granted = "SELECT oid::regprocedure FROM pg_proc WHERE proacl::text LIKE '%rewinder=%' ORDER BY oid"
     by_patroni = cluster.inside(leader, *psql, granted)
     assert "pg_read_binary_file" in by_patroni
-    cluster.inside(leader, *psql, "DROP OWNED BY rewinder; DROP ROLE rewinder")
-    cluster.holdfast("apply", "-y")
-    assert cluster.inside(leader, *psql, granted) == by_patroni
+    for loss in ("REVOKE ALL ON FUNCTION pg_read_binary_file(text) FROM", "DROP OWNED BY rewinder; DROP ROLE"):
+        cluster.inside(leader, *psql, f"{loss} rewinder")
+        cluster.holdfast("apply", "-y")
+        assert cluster.inside(leader, *psql, granted) == by_patroni
 
 
 def empty_the_dcs(cluster: LabCluster) -> None:

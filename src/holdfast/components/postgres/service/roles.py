@@ -25,19 +25,26 @@ from .sessions import member_sql
 # The minimum of RFC 7677. Fewer would do for random passwords, but some drivers (Go's lib/pq) refuse them.
 ITERATIONS = 4096
 SERVER_START_TIMEOUT_S, SQL_TIMEOUT_S = 60.0, 30.0
-CATALOGUE = """SELECT json_build_object(
+# What pg_rewind needs. Patroni grants it at the end of a bootstrap, but not after one that was interrupted.
+REWINDER = "rewinder"
+REWIND_FUNCTIONS = [
+    "pg_ls_dir(text, boolean, boolean)",
+    "pg_stat_file(text, boolean)",
+    "pg_read_binary_file(text)",
+    "pg_read_binary_file(text, bigint, bigint, boolean)",
+]
+CATALOGUE = f"""SELECT json_build_object(
     'replica', pg_is_in_recovery(),
     'roles', (SELECT json_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid),
     'owners', (SELECT json_object_agg(datname, pg_get_userbyid(datdba)) FROM pg_database),
     'limits', (SELECT json_object_agg(rolname, rolconnlimit) FROM pg_authid),
+    'may_rewind', (SELECT bool_and(has_function_privilege(to_regrole('{REWINDER}'), name, 'EXECUTE')) IS TRUE
+        FROM unnest(ARRAY{REWIND_FUNCTIONS}) AS name),
     'closed', ARRAY(SELECT datname FROM pg_database WHERE NOT datallowconn),
-    'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT')));"""
+    'open', ARRAY(SELECT datname FROM pg_database WHERE has_database_privilege('public', oid, 'CONNECT'))
+);"""  # noqa: S608
 # How the name of a stand-in ends.
 STAND_IN = "-rotation"
-# What pg_rewind needs. Patroni makes this role at the end of a bootstrap, but not after one that was interrupted.
-REWINDER = "rewinder"
-REWIND_GRANT = f"""GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-    pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REWINDER};"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +72,7 @@ class Catalogue:
     open: Sequence[str]
     limits: Mapping[str, int] = field(default_factory=dict)
     closed: Sequence[str] = ()
+    may_rewind: bool = True
 
 
 def read_roles(path: str) -> list[Role]:
@@ -135,10 +143,7 @@ def retired(roles: Sequence[Role], found: Catalogue) -> list[str]:
 
 def is_right(roles: Sequence[Role], found: Catalogue) -> bool:
     """Tell whether nothing is left to do here."""
-    complete = all(
-        has_password(each, found) and has_database(each, found) and has_limit(each, found) for each in roles
-    )
-    return found.replica or (complete and not retired(roles, found))
+    return found.replica or not changes(roles, found)
 
 
 def acting_as(stand_in: str, owner: str) -> str:
@@ -172,9 +177,9 @@ def statements(role: Role, found: Catalogue) -> list[str]:
         text = f"{verb} ROLE {name(role.name)} {role.attributes} PASSWORD {password};"
         if verb == "CREATE" and role.acts_as:
             text = f"BEGIN; {text} {acting_as(role.name, role.acts_as)} COMMIT;"
-        elif verb == "CREATE" and role.name == REWINDER:
-            text = f"BEGIN; {text} {REWIND_GRANT} COMMIT;"
         made.append(text)
+    if role.name == REWINDER and not found.may_rewind:
+        made.append(f"GRANT EXECUTE ON FUNCTION {', '.join(REWIND_FUNCTIONS)} TO {REWINDER};")
     if not has_limit(role, found):
         made.append(f"ALTER ROLE {name(role.name)} CONNECTION LIMIT {role.connection_limit};")
     if not has_database(role, found):
