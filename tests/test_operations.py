@@ -1,6 +1,7 @@
 """Operations: their tasks are done once, outlive the operator's connection, and are found again."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -50,6 +51,13 @@ def test_a_task_that_is_done_is_not_run(lab: Lab) -> None:
     carry_out(lab, operation)
     assert lab.machines["a"].done == []
     assert [(run.verb, run.result) for run in past_runs(lab.file)] == [("switchover", "done")]
+
+
+def test_a_forced_task_is_run_although_it_seems_done(lab: Lab) -> None:
+    (task,) = switchover(lab, "b").steps
+    assert isinstance(task, Task)
+    carry_out(lab, Operation("switchover", (replace(task, pending=lambda _: (), forced=True),)))
+    assert lab.machines["a"].done
 
 
 def test_a_task_outlives_the_connection_and_the_same_command_follows_it_to_its_end(lab: Lab) -> None:

@@ -195,6 +195,9 @@ def test_a_repository_that_was_away_and_a_dead_leader_leave_no_gap(database: Dat
     cluster.power("on", "b")
     until("both repositories were whole again after", FILLED_WITHIN_S, "b", "c")
     cluster.ready()
+    # The repositories take turns. The one on b has also missed the history file of the new timeline.
+    for _ in "bc":
+        cluster.holdfast("backup", "prove", "-y", timeout_s=COMMAND_S)
 
 
 @only("postgres", reason="Galera's flow control lets no member lag, and its backup waits for no other")

@@ -21,6 +21,7 @@ class Task:
       the task is done: it is not run (again), and the next one may begin.
     - ``timeout_s``: the command is ended after this time.
     - ``aside``: it runs at low priority, behind everything that serves customers.
+    - ``forced``: it is run even if none is pending, since an earlier step voids the result that the readings show.
     """
 
     member: Member
@@ -31,6 +32,7 @@ class Task:
     pending: Pending
     timeout_s: float = 60.0
     aside: bool = False
+    forced: bool = False
 
 
 def leaves(member: Member, *roles: str) -> Pending:

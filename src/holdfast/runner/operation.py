@@ -1,7 +1,7 @@
 """Operations: what an operator has done to a running cluster, as a value that is shown before it is carried out."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from math import inf
 
@@ -262,9 +262,14 @@ def restoration(
     refuse_doubt(own, design.components[component].leading.roles)
     for target in targets:
         tasks = recovery.restore(contexts, readings, target)
-        steps = (*tasks, *fits, *back_up(design, target.begun or datetime.now(UTC), without).steps)
-        if any(tuple(step.pending(readings)) for step in steps if isinstance(step, Task)):
-            return target, Operation(command, steps)
+        backups = backup_tasks(design, target.begun or datetime.now(UTC), without)
+        if not backups:
+            raise RunError(NO_BACKUPS)
+        if any(tuple(each.pending(readings)) for each in tasks):
+            # A scheduled backup may end while the restore begins. It has the data that are about to be replaced.
+            return target, Operation(command, (*tasks, *fits, *(replace(each, forced=True) for each in backups)))
+        if any(tuple(each.pending(readings)) for each in backups):
+            return target, Operation(command, (*tasks, *fits, *backups))
     raise RunError(f"{component} is already at that recovery target")
 
 

@@ -17,7 +17,7 @@ from holdfast.wire.base import WireError
 async def carry_out(ctx: RunContext, task: Task) -> bool:
     """Run a task and wait until no member is pending; return whether it had to be run. Raises RunError, GateError."""
     members = ctx.design.of(task.member.component)
-    if not tuple(task.pending(await observe_only(ctx, members))):
+    if not task.forced and not tuple(task.pending(await observe_only(ctx, members))):
         return False
     ctx.say(task.what)
     request = {"argv": task.argv, "what": task.what, "timeout_s": task.timeout_s, "aside": task.aside}

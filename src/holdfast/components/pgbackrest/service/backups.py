@@ -30,6 +30,7 @@ from .engine import (
     settings,
     stanzas,
 )
+from .restoring import history_of
 from .wal import gaps, limit_archive, segments
 
 # One backup at a time; and the `Upkeep` that the probe reads.
@@ -133,14 +134,17 @@ def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, swi
     if now < known.again:
         return known
     try:
-        made = current_backups(info(OWN, stanza, number))
+        answer = info(OWN, stanza, number)
+        made = current_backups(answer)
         # The WAL that the other site wrote is not in this archive.
         kind = "full" if newest_end(made) < switched else due_kind(made, now, schedule)
         if known.damaged not in [each["label"] for each in made]:
             known = replace(known, damaged="")
         if not kind and now - known.looked > WAL_LOST_AFTER_S:
             known = replace(known, looked=now)
-            kind = "full" if has_lost_wal(stanza, number, made[-1]["archive"]["start"], now) else ""
+            # No WAL leads to the present from a backup that a restore has gone back behind.
+            is_abandoned = history_of(stanza, number, answer[0], None, OWN).has_abandoned(made[-1])
+            kind = "full" if is_abandoned or has_lost_wal(stanza, number, made[-1]["archive"]["start"], now) else ""
     except Failed as error:
         return replace(known, why=str(error))
     if not kind:
