@@ -8,7 +8,7 @@ from threading import Event
 
 import pytest
 
-from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, segments
+from holdfast.components.pgbackrest.service.wal import LAST_SEGMENT, histories, segments
 from holdfast.components.pgbackrest.storage import settings
 from holdfast.host.errors import Failed
 from holdfast.model.storage import Sftp
@@ -55,6 +55,15 @@ def test_whole_segments_of_the_newest_database_are_listed_with_their_times(confi
         store(config, "17-10", other + end)
     assert list(segments(config, "postgres", 2).items()) == list(stored.items())
     assert list(segments(config, "postgres", 2, since=list(stored)[-3])) == list(stored)[-3:]
+
+
+def test_a_repository_needs_the_history_files_of_the_segments_that_are_left(tmp_path: Path) -> None:
+    (tmp_path / "archive_status").mkdir()
+    (tmp_path / "000000030000000000000027").touch()
+    for timeline, text, status in ((2, "old", "done"), (3, "1", "done"), (4, "", "done"), (5, "1", "ready")):
+        (tmp_path / f"{timeline:08X}.history").write_text(text)
+        (tmp_path / f"archive_status/{timeline:08X}.history.{status}").touch()
+    assert histories(tmp_path) == [tmp_path / "archive_status/00000003.history.done"]
 
 
 def test_a_server_that_hangs_up_is_no_empty_archive(config: Path, silent: Event) -> None:

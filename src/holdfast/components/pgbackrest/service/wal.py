@@ -72,11 +72,27 @@ def archive_again(mark: Path, stanza: str, number: int) -> None:
 
 
 def missing(wal: Path, stanza: str, number: int) -> list[Path]:
-    """Return the status files of segments that count as archived, but are not in a repository."""
+    """Return the status files of segments and history files that count as archived, but are not in a repository."""
     done = sorted(each for each in wal.glob("archive_status/*.done") if SEGMENT.fullmatch(each.stem))
     # Also when there are none: the repository must answer.
     there = segments(DATABASES, stanza, number, since=done[0].stem if done else LAST_SEGMENT)
-    return [each for each in done if each.stem not in there]
+    there |= list_folders(DATABASES, stanza, number, current_archive(DATABASES, stanza, number))
+    return [each for each in (*histories(wal), *done) if each.stem not in there]
+
+
+def histories(wal: Path) -> list[Path]:
+    """Return the status files of the archived history files that lead through the segments in ``pg_wal``."""
+    oldest = min((each.name[:8] for each in wal.iterdir() if SEGMENT.fullmatch(each.name)), default="")
+    # An empty one only keeps its number from being used again.
+    names = sorted(each.name for each in wal.glob("*.history") if each.name >= oldest and each.stat().st_size)
+    return [status for name in names if (status := wal / f"archive_status/{name}.done").exists()]
+
+
+def current_archive(path: Path, stanza: str, number: int) -> list[str]:
+    """Return the one folder that has the WAL of a database in a repository, or none. Raises Failed."""
+    names = filter(ARCHIVE_ID.fullmatch, list_folders(path, stanza, number, [f"archive/{stanza}"]))
+    # A database that was recreated begins a folder of its own: 17-2 after 17-1.
+    return [f"archive/{stanza}/{name}" for name in sorted(names, key=age_of)[-1:]]
 
 
 def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str, float]:
@@ -85,12 +101,12 @@ def segments(path: Path, stanza: str, number: int, since: str = "") -> dict[str,
     ``since``: the first one of interest; folders of older ones are not read. Raises Failed.
     """
     read = partial(list_folders, path, stanza, number)
-    # A database that was recreated begins a folder of its own: 17-2 after 17-1.
-    last = max(filter(ARCHIVE_ID.fullmatch, read([f"archive/{stanza}"])), key=age_of, default="")
-    if not last:
-        return {}
-    archive = f"archive/{stanza}/{last}"
-    folders = [f"{archive}/{name}" for name in read([archive]) if WAL_FOLDER.fullmatch(name) and name >= since[:16]]
+    folders = [
+        f"{archive}/{name}"
+        for archive in current_archive(path, stanza, number)
+        for name in read([archive])
+        if WAL_FOLDER.fullmatch(name) and name >= since[:16]
+    ]
     found = {stored[1]: at for name, at in read(folders).items() if (stored := STORED.fullmatch(name))}
     return {name: found[name] for name in sorted(found) if name >= since}
 
