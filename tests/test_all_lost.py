@@ -45,7 +45,10 @@ layers:
 SFTP = '{sftp: {server: "box:23", user: me, path: /b, key: k, known_hosts: h}}'
 S3 = '{s3: {endpoint: "store:9000", bucket: blog, access_key: me, secret_key: s}}'
 BLOG = TEXT.replace("PLACES", f"{SFTP}, {S3}")
-WITH_RESTIC = pytest.mark.skipif(not shutil.which("restic"), reason="no restic on this computer")
+# Debian 12's restic is too old: it lacks this option, and `--retry-lock`.
+WITH_RESTIC = pytest.mark.skipif(
+    "sftp.args" not in subprocess.getoutput("restic options"), reason="no recent restic on this computer"
+)
 
 
 # The design
