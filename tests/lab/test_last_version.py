@@ -48,6 +48,8 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
     assert run(folder, holdfast, "--version").split() == ["holdfast", version]
     spec = spec_of("former", "10.87.3").replace("layers:\n", f"layers:\n{UPKEEP}")
     with built_by(holdfast, folder, spec) as cluster:
+        # The first backup of 0.1.0 can time out on a new replica, and is then retried only after ten minutes.
+        run(folder, holdfast, "backup", "run", "-y")
         yield cluster
 
 
