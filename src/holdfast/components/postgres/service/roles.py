@@ -206,7 +206,7 @@ def changes(roles: Sequence[Role], found: Catalogue) -> list[tuple[str, bool]]:
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:
     """Create what is missing. ``alone``: commits do not wait for a replica. Raises Failed."""
     found = retried(lambda: read_catalogue(facts), (Failed,), SERVER_START_TIMEOUT_S, 0.5)
-    if not is_right(roles, found):
+    if not found.replica:
         for text, is_local in changes(roles, found):
             sql(facts, text, "-c synchronous_commit=local" if alone or is_local else "")
 
