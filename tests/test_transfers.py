@@ -26,6 +26,7 @@ from holdfast.wire.local import LocalWire
 from test_transition import DATABASE, design, way
 
 LAYERS = f"{DATABASE}, backup: {{}}, logs: {{}}, metrics: {{}}"
+BUCKET = "{s3: {endpoint: store.example.org, bucket: far, access_key: me, secret_key: s3.key}}"
 # Only large copies tell of their progress.
 UNUSED = cast(RunContext, None)
 
@@ -163,3 +164,12 @@ def test_nothing_is_promised_of_a_host_that_died_during_a_move() -> None:
         told: list[str] = []
         tell_dead_targets(context(told, "ab", old), now, phases_of(now, design("ab", old), dead)[0].transfers)
         assert any("on b lacks what c got last" in each for each in told) == bool(dead)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["postgres", "galera"])
+@pytest.mark.parametrize(("old", "new"), [("{hosts: [a]}", BUCKET), (BUCKET, "{hosts: [a]}")])
+def test_the_last_repository_is_not_given_up(engine: str, old: str, new: str) -> None:
+    before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in (old, new))
+    (refusal,) = obstacles(phases_of(layout_of(before), after, frozenset()), frozenset())
+    assert "Name an old place beside the new ones" in refusal

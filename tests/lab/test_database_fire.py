@@ -228,7 +228,9 @@ def test_one_command_replaces_all_servers_at_once(database: Database, measured: 
 def test_an_object_storage_brings_everything_back_too(database: Database, measured: Measured) -> None:
     cluster, setup = database.cluster, SETUPS[database.engine]
     with s3_storage(gateway(cluster.lab.plan), cluster.folder / "bucket", cluster.folder) as storage:
-        cluster.file.write_text(setup.spec)
+        # The last repository is given up only together with its layer.
+        cluster.file.write_text(setup.spec.replace("  backup: {}\n", ""))
         cluster.holdfast("apply", "-y", timeout_s=setup.apply_s)
+        cluster.file.write_text(setup.spec)
         back_up_to(cluster, setup, storage)
         assert_a_fire_is_survived(database, measured, None)

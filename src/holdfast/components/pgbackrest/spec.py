@@ -11,10 +11,14 @@ MOST = 8
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
-    """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind."""
+    """Return the hosts that have a database with WAL, or a repository; none without a layer of this kind.
+
+    The layer always has a member, even one that runs nothing: only then does the layout record its `places`.
+    """
     if not layer.hosts:
         return ()
-    return tuple(sorted({*logged_hosts(spec), *(each.host for each in repositories(spec, layer) if each.host)}))
+    hosts = {*logged_hosts(spec), *(each.host for each in repositories(spec, layer) if each.host)}
+    return tuple(sorted(hosts)) or layer.hosts[:1]
 
 
 def places(spec: Spec, layer: Layer) -> tuple[str, ...]:
