@@ -36,6 +36,8 @@ def roomy(cluster: LabCluster) -> Iterator[LabCluster]:
     yield cluster
     cluster.file.write_text(cluster.spec)
     cluster.holdfast("apply", "-y")
+    # A layer that comes back gets its last release, and two tests give this name to different images.
+    (cluster.folder / ".holdfast/release-pages").unlink(missing_ok=True)
 
 
 def visit(cluster: LabCluster, *options: str) -> str:

@@ -51,8 +51,7 @@ def test_an_empty_server_takes_the_place_of_a_dead_one(cluster: LabCluster, meas
     with cluster.customers() as shop:
         shop.shop_calmly()
         cluster.rebuild(host)
-        refused = cluster.holdfast("replace", host, "-y", expect=1).stderr
-        key = re.findall(r"--host-key (SHA256:\S+)", refused)[0]
+        key = cluster.offered_key(host)
         assert "not SHA256:other" in cluster.holdfast("replace", host, "--host-key", "SHA256:other", expect=1).stderr
         cluster.holdfast("replace", host, "-y", "--host-key", key, timeout_s=400)
         measured("the new server is well after (s)", cluster.ready())

@@ -123,7 +123,10 @@ def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFac
 
     def crash_on(verb: str, deleted: str = "") -> None:
         hook = f"/var/lib/glusterd/hooks/1/{verb}/pre/S10crash"
-        script = f"#!/bin/sh\nrm $0 {deleted}; pkill -SEGV -x glusterd\n"
+        # The daemon cannot write to its hooks, so another file makes this one fire only once.
+        armed = f"/var/lib/glusterd/crash-on-{verb}"
+        script = f"#!/bin/sh\nrm {armed} || exit 0\nrm -f {deleted}; pkill -SEGV -x glusterd\n"
+        site.inside("c", "touch", armed)
         site.inside("c", "install", "/dev/stdin", hook, stdin=script)
 
     spec = SPEC.replace("13}", "13, d: 10.86.2.14}").replace("files}", "files, hosts: [a, b, c]}")
@@ -145,7 +148,7 @@ def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFac
         # The worst moment: it has deleted its note of the copy, and still has that on its list.
         crash_on("remove-brick", deleted=f"{VOLUMES}/uploads/bricks/a:*")
         apply(site)
-        assert site.inside("c", "find", "/var/lib/glusterd/hooks", "-name", "S10crash") == ""
+        assert site.inside("c", "find", "/var/lib/glusterd", "-name", "crash-on-*") == ""
         for host in "bcd":
             assert json.loads(site.inside(host, PROGRAM, "status"))["copies"] == dict.fromkeys("bcd", True), host
             assert site.inside(host, "find", COPY, "-type", "f", "-printf", "%s\\n").split() == ["100000"] * 20
