@@ -1,10 +1,11 @@
 """Trying what a vault has against the engines of a running cluster, as the thief of a laptop would."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 
+from holdfast.components.restic.build import DATABASES, FILES, SOCKET
 from holdfast.model.member import Member
-from holdfast.model.parts import Unit
+from holdfast.model.parts import Part, Unit
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
@@ -19,7 +20,6 @@ DOORS = {
     "gluster": {24007: "shared-folder"},
     "pgbackrest": {8432: "archive"},
     "prometheus": {9100: "metrics"},
-    "restic": {8433: "saved-files"},
 }
 # All read the secret from standard input. (TLS 1.2 refuses a certificate within the handshake.)
 CERTIFICATE = (
@@ -42,9 +42,7 @@ def opened_by(cluster: LabCluster, values: Mapping[str, str]) -> dict[str, bool]
     # Without PostgreSQL, the backup layer has members that run nothing.
     for member in filter(design.parts.get, design.members):
         engine, address = design.components[member.component].name, design.spec.host(member.host).address
-        if engine == "restic" and Unit("restic-door.socket") not in design.parts[member]:
-            continue
-        for number, (name, script) in enumerate(_tries(engine, member, address)):
+        for number, (name, script) in enumerate(_tries(engine, member, design.parts[member], address)):
             shell = ("sh", "-c", f"({script}) >/dev/null 2>&1 && echo in")
             said = cluster.inside(member.host, *shell, stdin=values[name], check=False)
             found[f"{member.name} #{number} {name}"] = said == "in\n"
@@ -63,8 +61,10 @@ def all_replaced(machines: LabCluster, clone: LabCluster, measured: Measured) ->
     measured("old passwords and certificates that were tried and refused", len(doors))
 
 
-def _tries(engine: str, member: Member, address: str) -> Iterator[tuple[str, str]]:
-    for port, purpose in DOORS.get(engine, {}).items():
+def _tries(engine: str, member: Member, parts: Collection[Part], address: str) -> Iterator[tuple[str, str]]:
+    # Of restic's members, only the repository hosts listen.
+    repositories = {each.port: each.purpose for each in (FILES, DATABASES) if Unit(each.unit(SOCKET)) in parts}
+    for port, purpose in (DOORS.get(engine, {}) | repositories).items():
         yield f"pki/{purpose}/{member.host}.pem", CERTIFICATE.format(address=address, port=port)
     if engine == "postgres":
         for user, more in {"app": "", "rewinder": "dbname=postgres", "replicator": "replication=true"}.items():
