@@ -2,6 +2,7 @@
 
 import json
 from datetime import UTC, datetime
+from itertools import chain
 
 import pytest
 from ruamel.yaml import YAML
@@ -10,6 +11,7 @@ import house
 from holdfast.components.galera.activity import read_activity
 from holdfast.components.galera.alerts import ALERTS
 from holdfast.components.galera.archive import back_up, inventory
+from holdfast.components.galera.names import SETTINGS
 from holdfast.components.galera.parameters import fault_of, written
 from holdfast.components.galera.service.arbitrate import has_ended, obstacle
 from holdfast.components.galera.service.archive import listing
@@ -26,6 +28,7 @@ from holdfast.design.parse import parse
 from holdfast.model.activity import Activity
 from holdfast.model.logs import LogLine
 from holdfast.model.parameters import Scalar
+from holdfast.model.parts import File
 from holdfast.model.probes import Output
 from holdfast.model.task import Task
 from holdfast.runner import operation
@@ -232,3 +235,14 @@ def test_backups_belong_to_the_layer_by_its_own_name_and_no_arbitrator_makes_the
         design, datetime.now(UTC), frozenset(), leaders=frozenset(design.of("sitedb")[1:2])
     ).steps
     assert [each.member for each in steps if isinstance(each, Task)] == [contexts[0].member], "not on the writer"
+
+
+def test_backups_come_and_go_without_a_change_to_the_binlog() -> None:
+    """Switched on member by member, it hid a gap and used the wrong GTID domain."""
+    plain = "name: shop\nhosts: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}\nlayers:\n  database: {engine: galera}\n"
+
+    def settings(text: str) -> list[File]:
+        parts = chain(*make_design(parse(text, "cluster.yaml", lambda *_: "")).parts.values())
+        return [each for each in parts if isinstance(each, File) and each.path == SETTINGS]
+
+    assert settings(plain) == settings(plain + "  backup: {}\n") != []

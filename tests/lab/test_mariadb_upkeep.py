@@ -99,6 +99,21 @@ def test_they_take_new_secrets_and_refuse_the_old_ones(site: LabCluster, measure
     site.holdfast("plan", "--exit-code")
 
 
+def test_a_joiner_does_not_keep_the_gtid_domain_of_its_donor(site: LabCluster) -> None:
+    """A cluster that began without a binlog has domain 0, of which backups archive nothing."""
+    database = database_of(site)
+    joiner, *donors = site.hosts
+    for host in donors:
+        database.sql("SET GLOBAL wsrep_gtid_domain_id = 0", host)
+    try:
+        site.inside(joiner, "systemctl", "restart", "mariadb.service")
+        site.ready()
+        assert database.sql("SELECT @@wsrep_gtid_domain_id", joiner) == "1"
+    finally:
+        for host in donors:
+            database.sql("SET GLOBAL wsrep_gtid_domain_id = 1", host)
+
+
 def test_an_update_reaches_the_processes_that_have_the_data(site: LabCluster) -> None:
     def servers() -> set[tuple[str, str]]:
         ask = ("pidof", "mariadbd", "glusterfsd")

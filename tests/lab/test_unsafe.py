@@ -48,11 +48,10 @@ UNFLUSHED = {
         ("runuser", "-u", "postgres", "--", "psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", "app"),
         "ALTER SYSTEM SET fsync = off; SELECT pg_reload_conf();",
     ),
-    # InnoDB would still flush each second, and the member that did so last has nearly all. Without backups there is
-    # no binlog that could be flushed.
+    # InnoDB would still flush each second, and the member that did so last has nearly all.
     "galera": Unflushed(
         ("mariadb", "--batch", "--skip-column-names"),
-        "SET GLOBAL innodb_flush_log_at_timeout = 2700, GLOBAL innodb_flush_log_at_trx_commit = 0;",
+        "SET GLOBAL innodb_flush_log_at_timeout = 2700, innodb_flush_log_at_trx_commit = 0, sync_binlog = 0;",
     ),
 }
 

@@ -17,6 +17,7 @@ CONFIGURATION = "/etc/mysql"
 SETTINGS = f"{CONFIGURATION}/mariadb.conf.d/90-holdfast.cnf"
 # What a running server takes, too.
 PARAMETERS = f"{CONFIGURATION}/mariadb.conf.d/91-holdfast.cnf"
+INIT_FILE = f"{CONFIGURATION}/holdfast-init.sql"
 TLS = f"{CONFIGURATION}/tls"
 ACCOUNTS = f"{CONFIGURATION}/accounts.json"
 FACTS = "/etc/holdfast/galera.json"

@@ -41,6 +41,7 @@ _OWNED = {
     "enforce_storage_engine": _REPLICATION,
     "extra_port": _ADDRESSES,
     "gtid_domain_id": _BINLOG,
+    "init_file": _BINLOG,
     "innodb_autoinc_lock_mode": _REPLICATION,
     "innodb_buffer_pool_size": _MEMORY,
     "innodb_data_file_path": _FIRST,

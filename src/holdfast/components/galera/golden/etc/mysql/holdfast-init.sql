@@ -1,0 +1,1 @@
+SET GLOBAL wsrep_gtid_domain_id = 1;
