@@ -289,3 +289,14 @@ def test_a_restore_of_missing_files_says_how_many_came(uploads: Path, capsys: py
     for words in (f"restored in {uploads}: 1", "nothing was restored"):
         restoring.restore("app", "latest", missing=True)
         assert words in capsys.readouterr().out
+
+
+@WITH_RESTIC
+def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path) -> None:
+    """When backups are added, the timer may come before the application's files are known to be here."""
+    (place,) = settings.settings().places
+    assert back_up_all([place]) == {}
+    progress.mark("app")
+    assert rounds.due_repositories() == [place]
+    assert back_up_all([place]) == {}
+    assert rounds.due_repositories() == []

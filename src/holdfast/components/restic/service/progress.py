@@ -25,6 +25,7 @@ class Progress:
     By application: when its last restore saved the state to ``undo`` to, and when it was ``restored``.
     Also when a ``slow`` backup began that has not ended, and a file that its last one has ``left_out``.
     ``unfinished``: the application whose restore was interrupted. ``counts``: see `backups.counts`.
+    ``folders``: those of the last round that tried every repository.
     """
 
     at: float = 0
@@ -37,6 +38,7 @@ class Progress:
     counts: dict[str, tuple[int, int]] = field(default_factory=dict)
     slow: dict[str, float] = field(default_factory=dict)
     left_out: dict[str, str] = field(default_factory=dict)
+    folders: frozenset[str] = frozenset()
 
 
 def progress() -> Progress:

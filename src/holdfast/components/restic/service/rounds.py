@@ -72,7 +72,7 @@ def make_round(
 
     ``running``: the backups that have outlasted their turn; it is kept up to date. The caller holds `exclusive`.
     """
-    begun, failures = time.time(), prepare_all(repositories)
+    begun, folders, failures = time.time(), known_folders(), prepare_all(repositories)
     ready = [each for each in repositories if each.place not in failures]
     for name in filter(is_known, settings().applications):
         if ready and name not in running:
@@ -94,6 +94,7 @@ def make_round(
         wrong={place: why for place, why in before.wrong.items() if place in untried} | failures,
         slow={name: each.begun for name, each in running.items()} | slow,
         left_out={name: path for name, path in left_out.items() if path and name in names},
+        folders=folders if len(repositories) == len(settings().places) else before.folders,
     )
     for listing in listings([each for each in repositories if each.place in made and names][:1]):
         record(counts=counts(listing.snapshots, settings().host, time.time()))
@@ -123,23 +124,35 @@ def upkeep() -> bool:
         wait([each.outcome for each in running.values()], PAUSE_S)
 
 
+def known_folders() -> frozenset[str]:
+    """Return the folders that a round would back up now."""
+    return frozenset(each for name, own in settings().applications.items() if is_known(name) for each in own.folders)
+
+
+def due_repositories() -> list[Repository]:
+    """Return the repositories whose hourly backup is due; all of them if a folder is new."""
+    known, every = progress(), settings().places
+    if known_folders() - known.folders:
+        return list(every)
+    # One whose last backup has failed is due at once: else that failure would be forgotten.
+    newest = {place: at for place, at in known.newest.items() if place not in known.wrong}
+    return [each for each in every if is_due(time.time(), newest.get(each.place, 0), HOUR_S)]
+
+
 def do_what_is_due(running: dict[str, Backup]) -> bool:
     """Make the hourly backups that are due, and apply the retention; tell whether all went well. Raises Failed."""
     if not running:
         repair()
         remove_unused_caches()
-    known, every = progress(), settings().places
-    # One whose last backup has failed is due at once: else that failure would be forgotten.
-    newest = {place: at for place, at in known.newest.items() if place not in known.wrong}
     for store in settings().stores:
         # First: the backups of databases wait for this. Their own hosts report a store that does not answer.
         with suppress(Failed):
             if store.kept:
                 prepare(store)
-    failures = make_round(running, [each for each in every if is_due(time.time(), newest.get(each.place, 0), HOUR_S)])
+    failures = make_round(running, due_repositories())
     is_well = not failures
     # Stores first: a long backup of files, also of another host, keeps the other repositories locked.
-    for repository in (*settings().stores, *every):
+    for repository in (*settings().stores, *settings().places):
         is_free = repository.is_store or not (running or repository.place in failures)
         try:
             # One that is full gets room this way.
