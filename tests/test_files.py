@@ -117,6 +117,14 @@ def test_what_can_be_restored_never_ends_before_it_begins() -> None:
     assert found.oldest == found.newest
 
 
+def test_an_empty_repository_falls_short() -> None:
+    saved = {"id": "1", "application": "app", "host": "a", "data_bytes": 1, "stored_bytes": 1, "begun": 1, "ended": 2}
+    places = [
+        {"place": name, "error": "", "proven": 0, "backups": made} for name, made in (("b", [saved]), ("c", []))
+    ]
+    assert [each.shortfall for each in read_inventory(Output(0, json.dumps(places)))] == ["", "no backup yet"]
+
+
 def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.components.restic.service.restoring.settings", lambda: Settings("a", 1, (), {}))
 

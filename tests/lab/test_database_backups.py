@@ -77,8 +77,7 @@ SETUPS = {
         restore_test_unit="pgbackrest-proof.service",
     ),
     GALERA: Setup(
-        f"name: gback\nhosts: {{a: 10.80.7.11, b: 10.80.7.12, c: 10.80.7.13}}\nlayers:\n{BACKUP}"
-        "  database: {engine: galera}\n",
+        "name: gback\nhosts: {a: 10.80.7.11, b: 10.80.7.12, c: 10.80.7.13}\nlayers:\n  database: {engine: galera}\n",
         "holdfast_drill",
         ticks,
         switchovers=1,
@@ -105,7 +104,7 @@ def setup(engine: Engine) -> Setup:
 
 @pytest.fixture(scope="module")
 def lab(request: pytest.FixtureRequest, engine: Engine, setup: Setup) -> Iterator[Database]:
-    """A database with one backup. A file that has no backups gets them while its cluster runs.
+    """A database with one backup. It gets its backup layer while it runs.
 
     The weekly restore test comes before that backup, as on a cluster that is set up at its hour. No test here finds
     a healthy cluster if that counts as a failure.
@@ -115,10 +114,9 @@ def lab(request: pytest.FixtureRequest, engine: Engine, setup: Setup) -> Iterato
         for host in cluster.hosts:
             cluster.inside(host, "install", "-Dm644", "/dev/stdin", held, stdin=NEVER)
         cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
-        if BACKUP not in setup.spec:
-            cluster.edit("layers:\n", f"layers:\n{BACKUP}")
-            cluster.spec = cluster.file.read_text()
-            cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
+        cluster.edit("layers:\n", f"layers:\n{BACKUP}")
+        cluster.spec = cluster.file.read_text()
+        cluster.holdfast("apply", "-y", timeout_s=COMMAND_S)
         restore_test_first(cluster, setup, held)
         cluster.holdfast("backup", "run", "-y")
         switch_over(cluster, setup.switchovers)
@@ -243,6 +241,7 @@ def test_a_gap_fails_a_restore_until_any_repository_has_a_backup_behind_it(datab
         failed = cluster.holdfast("restore", *words, "-y", expect=None, timeout_s=COMMAND_S)
         assert failed.returncode
         assert "has the WAL after segment" in failed.stdout + failed.stderr
+        assert "has a gap" in cluster.holdfast("backup", "check", expect=3).stderr
         # The first repository keeps its older backup.
         cluster.inside("c", "/usr/local/lib/holdfast/pgbackrest-tool", "run", timeout_s=COMMAND_S)
         restore(database, *words)
@@ -377,7 +376,7 @@ def test_archives_take_no_wal_while_their_disks_are_nearly_full(database: Databa
         seconds_until(lambda: not archives(), 120)
         assert not archives()
     seconds_until(archives, 120)
-    seconds_until(lambda: not repositories(cluster)["b"]["gaps"])
+    seconds_until(lambda: not repositories(cluster)["b"]["problem"], FILLED_WITHIN_S)
     cluster.holdfast("backup", "check")
 
 

@@ -72,9 +72,9 @@ def backup_check(
     cluster = without_standby(open_cluster(file, without=without))
     found = asyncio.run(cluster.backups(thorough=True))
     _show(cluster, output, found, asyncio.run(try_canaries(cluster)))
-    sick = [each for each in found if each.problem]
+    sick = [each for each in found if each.shortfall]
     if sick or not found:
-        complain("; ".join(f"{each.database} on {each.place}: {each.problem}" for each in sick) or "no backups")
+        complain("; ".join(f"{each.database} on {each.place}: {each.shortfall}" for each in sick) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 

@@ -235,7 +235,7 @@ def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
 def _back_up_data(cluster: Cluster, layer: str) -> None:
     """Make a backup unless a repository has all of the database's log. Raises RunError."""
     kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
-    if all(each.problem or each.is_cut for each in kept):
+    if all(each.shortfall for each in kept):
         steps = back_up(cluster.design, datetime.now(UTC), cluster.without).steps
         show_and_perform(cluster, Operation(COMMAND, steps), yes=True)
     moment = datetime.now(UTC).isoformat(timespec="seconds")

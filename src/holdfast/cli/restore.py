@@ -296,8 +296,8 @@ def _gap_begin(at: datetime | None, place: Backups) -> datetime | None:
 
 def refuse_irreversible(places: list[Backups]) -> None:
     """Raise RunError when no repository has all that the running database has."""
-    if all(each.problem or each.is_cut for each in places):
-        reasons = (f"{each.place}: {each.problem or 'its archive has a gap'}" for each in places)
+    if all(each.shortfall for each in places):
+        reasons = (f"{each.place}: {each.shortfall}" for each in places)
         what = "the backups lack some of the present data, so --undo could not bring them back; nothing was changed"
         raise RunError("\n".join((what, *reasons, "run holdfast backup run first, or add --without-undo")))
 

@@ -65,6 +65,11 @@ class Backups:
         """The earliest moment that can be brought back: the end of the oldest backup."""
         return self.backups[0].ended if self.backups else None
 
+    @property
+    def shortfall(self) -> str:
+        """Why the repository cannot bring back the newest data; "" if it can."""
+        return self.problem or ("its archive has a gap" if self.is_cut else "" if self.backups else "no backup yet")
+
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data; moments in UTC, None for never."""
         return {
@@ -74,7 +79,7 @@ class Backups:
             "restorable_to": _moment(self.newest),
             "gaps": [{"from": _moment(begin), "to": _moment(end)} for begin, end in self.gaps],
             "proven": _moment(self.proven),
-            "problem": self.problem,
+            "problem": self.shortfall,
             "backups": [
                 asdict(each) | {"begun": _moment(each.begun), "ended": _moment(each.ended)} for each in self.backups
             ],
