@@ -57,7 +57,7 @@ def test_nothing_stops_while_the_backups_lack_the_present() -> None:
     lacking = [Backups("database", "b", is_cut=True), Backups("database", "c", problem="its disk is full")]
     with pytest.raises(KnownError, match=r"b: its archive has a gap\nc: its disk is full\n.*--without-undo"):
         refuse_irreversible(lacking)
-    refuse_irreversible([*lacking, Backups("database", "s3")])
+    refuse_irreversible([*lacking, Backups("database", "s3", (Backup("F", "full", NOW, NOW, 1, 1),))])
 
 
 def test_nothing_stops_when_no_backup_reaches_back_so_far() -> None:
