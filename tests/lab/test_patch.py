@@ -167,7 +167,8 @@ def test_a_host_that_loses_power_while_it_installs_goes_on_by_itself(shop: LabCl
     former = suffix()
     publish(shop, "socat", former, hosts="b")
     shop.inside("b", "dpkg", "--install", "/srv/updates/socat.deb")
-    publish(shop, "socat", f"{former}.1", after_install("test -e /srv/cut || { touch /srv/cut; sleep 120; }"), "b")
+    hangs_once = after_install("test -e /srv/cut || { touch /srv/cut; sync /srv/cut /srv; sleep 120; }")
+    publish(shop, "socat", f"{former}.1", hangs_once, "b")
     with shop.running("patch", "socat", "-y", "--lists", str(shop.folder)) as operator:
         until(lambda: "cut" in shop.inside("b", "ls", "/srv") or operator.poll() is not None)
         shop.power("off", "b")
