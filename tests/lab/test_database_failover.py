@@ -178,7 +178,7 @@ def test_a_sick_server_stops_nobody_else(database: Database, measured: Measured,
     """A drill is kept only if the cluster is healthy again by itself."""
     cluster = database.cluster
     if drill == "leader-disk-hang":
-        # The disk's 7 s, a second to notice, and a failover of 3 s do not fit into Galera's usual promise.
+        # The disk's 7 s, a second to notice, and a failover of 3 s do not fit into a promise of 10 s.
         cluster.file.write_text(cluster.spec.replace("rto: 10s", "rto: 12s"))
     try:
         record = played(cluster, measured, drill)
