@@ -15,9 +15,11 @@ from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.host.commands import Result
 from holdfast.host.errors import Failed
+from holdfast.model.backup import Backups
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Output
+from holdfast.runner.fleet import unlisted
 
 TEXT = """\
 name: shop
@@ -123,6 +125,16 @@ def test_an_empty_repository_falls_short() -> None:
         {"place": name, "error": "", "proven": 0, "backups": made} for name, made in (("b", [saved]), ("c", []))
     ]
     assert [each.shortfall for each in read_inventory(Output(0, json.dumps(places)))] == ["", "no backup yet"]
+
+
+@pytest.mark.parametrize("engine", ["postgres", "galera, mutual_trust: true"])
+def test_what_no_repository_lists_is_missed(engine: str) -> None:
+    made = design(TEXT.replace("database: {", f"database: {{engine: {engine}, "))
+    database, files = Backups("database", "d"), Backups("files of wiki on a", "d")
+    assert unlisted(made, frozenset(), [database, files]) == []
+    assert unlisted(made, frozenset(), [database]) == [files.database]
+    assert unlisted(made, frozenset(), [files]) == [database.database]
+    assert unlisted(made, frozenset("a"), [database]) == []
 
 
 def test_the_newest_backup_before_a_moment_is_taken_wherever_it_is(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,12 +2,24 @@
 
 import pytest
 
+from holdfast.components.restic.build import PROGRAM
 from lab.cluster import LabCluster
 from lab.measurements import Measured
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 FOLDER = "/var/lib/app/uploads"
+
+
+def check_with_broken_listings(cluster: LabCluster) -> str:
+    """Return why `backup check` fails while only the database's backups can be listed."""
+    try:
+        for host in cluster.hosts:
+            cluster.inside(host, "chmod", "a-x", PROGRAM)
+        return cluster.holdfast("backup", "check", expect=3).stderr
+    finally:
+        for host in cluster.hosts:
+            cluster.inside(host, "chmod", "a+x", PROGRAM)
 
 
 def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabCluster, measured: Measured) -> None:
@@ -23,6 +35,8 @@ def test_files_come_back_after_a_deletion_and_to_an_empty_server(cluster: LabClu
     run("echo old of $(hostname) > first; echo as it was > second")
     before = found()
     cluster.holdfast("backup", "run", "-y")
+    cluster.holdfast("backup", "check")
+    assert "no repository lists a backup of: files of app on a" in check_with_broken_listings(cluster)
     run("rm first; echo new > second; echo later > third")
     after = found()
     cluster.holdfast("restore", "--layer", "app", "--latest", "--missing", "-y")

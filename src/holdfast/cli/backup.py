@@ -28,6 +28,7 @@ from holdfast.model.storage import folder_of
 from holdfast.runner import gate
 from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
+from holdfast.runner.fleet import unlisted
 from holdfast.runner.operation import back_up, prove
 from holdfast.views.backups import backups_lines
 
@@ -72,9 +73,11 @@ def backup_check(
     cluster = without_standby(open_cluster(file, without=without))
     found = asyncio.run(cluster.backups(thorough=True))
     _show(cluster, output, found, asyncio.run(try_canaries(cluster)))
-    sick = [each for each in found if each.shortfall]
-    if sick or not found:
-        complain("; ".join(f"{each.database} on {each.place}: {each.shortfall}" for each in sick) or "no backups")
+    faults = [f"{each.database} on {each.place}: {each.shortfall}" for each in found if each.shortfall]
+    if missing := unlisted(cluster.design, cluster.without, found):
+        faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
+    if faults or not found:
+        complain("; ".join(faults) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 

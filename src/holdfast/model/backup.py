@@ -92,10 +92,14 @@ def _moment(when: datetime | None) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """A command, run as root on a member's host, that tells what the repositories have which it reaches."""
+    """A command, run as root on a member's host, that tells what the repositories have which it reaches.
+
+    ``expected``: each `Backups.database` that this member is to back up.
+    """
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Backups, ...]]
+    expected: frozenset[str]
     # For the full archive of a distant repository. The program itself gives up on a dead one much sooner.
     timeout_s: float = 600.0
 

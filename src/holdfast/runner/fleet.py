@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from holdfast.design.cluster_status import unreachable, warned
 from holdfast.design.design import Design
-from holdfast.model.backup import Backups, merged
+from holdfast.model.backup import Backups, Inventory, merged
 from holdfast.model.member import Member
 from holdfast.model.parts import Archive, Package, Part, Unit
 from holdfast.model.probes import RETRY_TIMEOUT_FACTOR, SEVERITY, Output, Probe, Reading, State, reading_of, worst
@@ -184,8 +184,7 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
     """Return what all members together know of backups; a database is called like its layer."""
 
     async def one(host: str, wire: Wire) -> tuple[Backups, ...]:
-        able = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
-        questions = [ask(design.contexts[member], thorough, folder) for member, ask in able if ask]
+        questions = _inventories(design, host, thorough, folder)
         # Side by side: a dead repository takes its time.
         said = await asyncio.gather(*(wire.run(each.argv, timeout_s=each.timeout_s) for each in questions))
         return tuple(one for each, output in zip(questions, said, strict=True) for one in each.read(output))
@@ -194,10 +193,24 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
     if thorough and any(each.is_cut for answer in answers.values() for each in answer):
         # One member may have listed a gap while another one was filling it.
         answers, _ = await each_host(fleet, one)
-    layers = {member.component: context.layer.name for member, context in design.contexts.items()}
-    return tuple(
-        replace(each, database=layers.get(each.database, each.database)) for each in merged(tuple(answers.values()))
-    )
+    return tuple(replace(each, database=_layer(design, each.database)) for each in merged(tuple(answers.values())))
+
+
+def unlisted(design: Design, without: frozenset[str], found: Iterable[Backups]) -> list[str]:
+    """Return the databases and files that `list_backups` should have named: never saved, or their listing failed."""
+    hosts = {each.name for each in design.spec.hosts} - without
+    asked = (each for host in hosts for each in _inventories(design, host))
+    expected = {_layer(design, name) for each in asked for name in each.expected}
+    return sorted(expected - {each.database for each in found})
+
+
+def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:
+    able = ((member, design.components[member.component].backups.inventory) for member in design.on(host))
+    return [ask(design.contexts[member], thorough, folder) for member, ask in able if ask]
+
+
+def _layer(design: Design, database: str) -> str:
+    return next((each.layer.name for each in design.contexts.values() if each.member.component == database), database)
 
 
 def read_at_start(parts: Iterable[Part]) -> dict[str, list[str]]:

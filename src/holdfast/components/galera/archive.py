@@ -66,7 +66,8 @@ def seed_parts(context: Context) -> Iterable[Part]:
 def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Ask a member what all repositories have."""
     read = partial(read_inventory, context.member.component)
-    return Inventory(tool("archive", "list", *listing_options(thorough, folder)), read)
+    expected = frozenset([context.member.component] if store_of(context) else [])
+    return Inventory(tool("archive", "list", *listing_options(thorough, folder)), read, expected)
 
 
 def read_inventory(database: str, output: Output) -> tuple[Backups, ...]:

@@ -9,6 +9,7 @@ from holdfast.components.pgbackrest.build import PROGRAM
 from holdfast.model.backup import Backup, Backups, Inventory, listing_options, time_of
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
+from holdfast.model.sql import WalTerms
 from holdfast.model.storage import repositories
 
 KINDS = {"full": "full", "diff": "differential", "incr": "incremental"}
@@ -18,7 +19,8 @@ def inventory(context: Context, thorough: bool, folder: str = "") -> Inventory:
     """Ask a member for all repositories that it reaches."""
     places = {each.number: each.place for each in repositories(context.spec, context.layer)}
     argv = (PROGRAM, "list", *listing_options(thorough, folder))
-    return Inventory(argv, lambda output: read_inventory(output, places))
+    stanzas = frozenset(each.server.component for each in context.bound(WalTerms))
+    return Inventory(argv, lambda output: read_inventory(output, places), stanzas)
 
 
 def read_inventory(output: Output, places: Mapping[int, str]) -> tuple[Backups, ...]:

@@ -8,11 +8,18 @@ from holdfast.components.restic.build import PROGRAM
 from holdfast.model.backup import Backup, Backups, Inventory, full_backup, listing_options, time_of
 from holdfast.model.component import Context
 from holdfast.model.probes import Output
+from holdfast.model.terms import KeptFilesTerms
 
 
-def inventory(_context: Context, _thorough: bool, folder: str = "") -> Inventory:
+def inventory(context: Context, _thorough: bool, folder: str = "") -> Inventory:
     """Ask a member for all repositories that it reaches."""
-    return Inventory((PROGRAM, "list", *listing_options(False, folder)), read_inventory)
+    kept = (each.offer.terms for each in context.bound(KeptFilesTerms))
+    expected = frozenset(_name(each.application, context.host.name) for each in kept if each.folders)
+    return Inventory((PROGRAM, "list", *listing_options(False, folder)), read_inventory, expected)
+
+
+def _name(application: str, host: str) -> str:
+    return f"files of {application} on {host}"
 
 
 def read_inventory(output: Output) -> tuple[Backups, ...]:
@@ -34,7 +41,7 @@ def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
     proven = time_of(place["proven"]) if place["proven"] else None
     found: dict[str, list[Backup]] = {}
     for each in place["backups"]:
-        found.setdefault(f"files of {each['application']} on {each['host']}", []).append(full_backup(each))
+        found.setdefault(_name(each["application"], each["host"]), []).append(full_backup(each))
     # The first one alone covers the moment at which it ended, no more.
     return tuple(
         Backups(
