@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.service import progress, pruning, repository, restoring, rounds, settings
+from holdfast.components.restic.service import progress, pruning, repository, restoring, retention, rounds, settings
 from holdfast.components.restic.service.backups import back_up
 from holdfast.components.restic.service.retention import expired_files
 from holdfast.components.restic.service.rounds import back_up_all
@@ -300,3 +301,16 @@ def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path)
     assert rounds.due_repositories() == [place]
     assert back_up_all([place]) == {}
     assert rounds.due_repositories() == []
+
+
+@WITH_RESTIC
+def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (place,) = settings.settings().places
+    repository.run(place, "backup", "--stdin-from-command", "--", "sh", "-c", "kill -KILL $PPID")
+    monkeypatch.setattr(retention, "expired", lambda found, *_, **__: [each.id for each in found])
+    with ThreadPoolExecutor() as pool:
+        try:
+            for each in [pool.submit(retention.expire, place), pool.submit(pruning.prune, place)]:
+                assert isinstance(each.exception(timeout=60), repository.LockedError)
+        finally:
+            shutil.rmtree(uploads.parent / "repository/locks")

@@ -12,13 +12,13 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from .repository import LONG_LOCK_WAIT, check_data, restic
+from .repository import LONG_LOCK_WAIT, RETENTION_LOCK_WAIT, check_data, restic
 from .settings import Repository
 
 
 def prune(repository: Repository, *options: str) -> None:
     """Free the room of data that no snapshot needs. Raises Failed, also when it has put the data back."""
-    words = (LONG_LOCK_WAIT, "prune", "--verbose", *options)
+    words = (RETENTION_LOCK_WAIT, "prune", "--verbose", *options)
     if not repository.here:
         restic(repository, *words)
         return

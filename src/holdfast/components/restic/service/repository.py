@@ -42,6 +42,8 @@ STALE = re.compile(
 STACK_FRAME = re.compile(r"^.+\n\t\S+:\d+$", re.MULTILINE)
 # A backup waits while old ones are pruned. A restore does not.
 LONG_LOCK_WAIT, SHORT_LOCK_WAIT = "--retry-lock=15m", "--retry-lock=5s"
+# No backup of this host's files begins while `forget` or `prune` waits. Their unit tries again.
+RETENTION_LOCK_WAIT = "--retry-lock=30s"
 # A check reads one of so many parts of an off-site repository.
 SAMPLES = 20
 

@@ -12,7 +12,7 @@ from holdfast.model.backup_schedule import DAY_S, HOUR_S, is_due
 
 from .progress import progress, record
 from .pruning import prune
-from .repository import LONG_LOCK_WAIT, Snapshot, restic, snapshots
+from .repository import RETENTION_LOCK_WAIT, Snapshot, restic, snapshots
 from .room import refusal
 from .settings import Repository, settings
 from .streams import FULL
@@ -29,7 +29,7 @@ def expire(repository: Repository) -> None:
     keep_s = settings().days * DAY_S
     old = expired(found, arrivals(repository), now, keep_s, is_store=repository.is_store)
     if old := [*old, *superseded(repository, found, now - keep_s)]:
-        restic(repository, LONG_LOCK_WAIT, "forget", "--quiet", *old)
+        restic(repository, RETENTION_LOCK_WAIT, "forget", "--quiet", *old)
     if refusal(repository):
         # Repacking would need room first.
         prune(repository, "--max-repack-size=0")
