@@ -305,7 +305,7 @@ def test_files_that_the_last_round_lacked_do_not_wait_for_an_hour(uploads: Path)
 
 @WITH_RESTIC
 def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (place,) = settings.settings().places
+    place = replace(settings.settings().places[0], here=True)
     repository.run(place, "backup", "--stdin-from-command", "--", "sh", "-c", "kill -KILL $PPID")
     monkeypatch.setattr(retention, "expired", lambda found, *_, **__: [each.id for each in found])
     with ThreadPoolExecutor() as pool:
@@ -314,3 +314,4 @@ def test_retention_gives_way_to_a_lock_that_stays(uploads: Path, monkeypatch: py
                 assert isinstance(each.exception(timeout=60), repository.LockedError)
         finally:
             shutil.rmtree(uploads.parent / "repository/locks")
+    assert not Path(f"{place.repository}.pruned").exists()

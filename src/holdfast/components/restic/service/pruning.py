@@ -12,7 +12,7 @@ from pathlib import Path
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from .repository import LONG_LOCK_WAIT, RETENTION_LOCK_WAIT, check_data, restic
+from .repository import LONG_LOCK_WAIT, RETENTION_LOCK_WAIT, LockedError, check_data, restic
 from .settings import Repository
 
 
@@ -25,7 +25,14 @@ def prune(repository: Repository, *options: str) -> None:
     packs, held = Path(repository.repository, "data"), Path(f"{repository.repository}.pruned")
     was_interrupted = held.exists()
     link_all(packs, held)
-    if has_duplicates(restic(repository, *words)) or was_interrupted:
+    try:
+        said = restic(repository, *words)
+    except LockedError:
+        # It has deleted nothing, so it gives the next one no cause to read all data.
+        if not was_interrupted:
+            shutil.rmtree(held)
+        raise
+    if has_duplicates(said) or was_interrupted:
         try:
             check_data(repository)
         except Failed as error:
