@@ -11,16 +11,19 @@ from typing import cast
 
 import pytest
 
+from fake_wire import FakeWire
 from holdfast.design.layout import layout_of, saved_layout
 from holdfast.design.transfers import under_way
 from holdfast.design.transition import obstacles, phases_of, sentences
 from holdfast.host.errors import Failed
 from holdfast.model.history import History, Transfer
+from holdfast.model.probes import Output
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.onhost.transfer import abandon, begin, receive
 from holdfast.runner.transfers import Store, add_missing, is_lost, mirror, seed, tell_dead_targets
+from holdfast.runner.transition import Transition
 from holdfast.wire.base import Wire
 from holdfast.wire.local import LocalWire
 from test_transition import DATABASE, design, way
@@ -173,3 +176,15 @@ def test_the_last_repository_is_not_given_up(engine: str, old: str, new: str) ->
     before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in (old, new))
     (refusal,) = obstacles(phases_of(layout_of(before), after, frozenset()), frozenset())
     assert "Name an old place beside the new ones" in refusal
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["postgres", "galera"])
+def test_no_repository_is_given_up_while_the_others_cannot_be_listed(engine: str, tmp_path: Path) -> None:
+    places = (f"{{hosts: [a]}}, {BUCKET}", BUCKET)
+    before, after = (design("a", f"database: {{engine: {engine}}}, backup: {{to: [{each}]}}") for each in places)
+    wire = FakeWire("a", lambda *_: Output(1, ""))
+    phases = phases_of(layout_of(before), after, frozenset())
+    transition = Transition(tmp_path, phases, frozenset(), lambda _: asyncio.sleep(0, wire))
+    with pytest.raises(RunError, match="no remaining repository has a backup of database"):
+        asyncio.run(transition.checked(Fleet({"a": wire}, {}), {}))

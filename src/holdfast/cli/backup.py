@@ -22,7 +22,6 @@ from holdfast.cli.common import (
 )
 from holdfast.cli.terminal import Format, OutputOption, YesOption, complain, emit, say
 from holdfast.model.backup import Backups
-from holdfast.model.canary import Canary
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.storage import folder_of
 from holdfast.runner import gate
@@ -60,7 +59,8 @@ def backup_list(
 ) -> None:
     """List each backup repository, with the period that can be restored and the space used."""
     cluster = without_standby(open_cluster(file, without=without))
-    _show(cluster, output, asyncio.run(cluster.backups(folder=other_folder(cluster, source))))
+    found = asyncio.run(cluster.backups(folder=other_folder(cluster, source)))
+    emit(output, _as_json(cluster, found), backups_lines(found))
 
 
 def backup_check(
@@ -72,19 +72,19 @@ def backup_check(
     """
     cluster = without_standby(open_cluster(file, without=without))
     found = asyncio.run(cluster.backups(thorough=True))
-    _show(cluster, output, found, asyncio.run(try_canaries(cluster)))
+    canaries, missing = asyncio.run(try_canaries(cluster)), unlisted(cluster.design, cluster.without, found)
+    checked = {"unlisted": missing, "canaries": [asdict(each) for each in canaries]}
+    emit(output, _as_json(cluster, found) | checked, backups_lines(found, canaries))
     faults = [f"{each.database} on {each.place}: {each.shortfall}" for each in found if each.shortfall]
-    if missing := unlisted(cluster.design, cluster.without, found):
+    if missing:
         faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
     if faults or not found:
         complain("; ".join(faults) or "no backups")
         raise typer.Exit(Exit.DEGRADED)
 
 
-def _show(cluster: Cluster, output: Format, found: tuple[Backups, ...], canaries: Sequence[Canary] = ()) -> None:
-    data = {"schema_version": 1, "cluster": cluster.design.spec.name, "backups": [each.as_json() for each in found]}
-    tried = {"canaries": [asdict(each) for each in canaries]} if canaries else {}
-    emit(output, data | tried, backups_lines(found, canaries))
+def _as_json(cluster: Cluster, found: Sequence[Backups]) -> dict[str, object]:
+    return {"schema_version": 1, "cluster": cluster.design.spec.name, "backups": [each.as_json() for each in found]}
 
 
 def backup_run(

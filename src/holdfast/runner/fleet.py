@@ -210,7 +210,7 @@ def _inventories(design: Design, host: str, thorough: bool = False, folder: str 
 
 
 def _layer(design: Design, database: str) -> str:
-    return next((each.layer.name for each in design.contexts.values() if each.member.component == database), database)
+    return next((design.contexts[member].layer.name for member in design.of(database)), database)
 
 
 def read_at_start(parts: Iterable[Part]) -> dict[str, list[str]]:

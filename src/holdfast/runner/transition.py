@@ -27,7 +27,7 @@ from holdfast.model.spec import Host
 from holdfast.runner import converge, membership, removal, transfers
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
-from holdfast.runner.fleet import Fleet, list_backups, look, observe
+from holdfast.runner.fleet import Fleet, list_backups, look, observe, unlisted
 from holdfast.runner.key_pairs import with_keys
 from holdfast.runner.lock import LockedError, locked
 from holdfast.runner.mail import stranded
@@ -134,9 +134,12 @@ class Transition:
         found = await list_backups(first.before, fleet, thorough=False)
         # Servers number the repositories as the previous file did.
         safe = {each.database for each in found if places.get(each.number, each.place) in lasting and each.backups}
+        # A listing that has failed names nothing. Nor does one of a member that a cut apply has left half changed.
+        unknown = () if first.start.unsettled else unlisted(first.before, self.without, found)
         return [
             f"no remaining repository has a backup of {name}. Run holdfast backup run with the previous file first"
-            for name in sorted({each.database for each in found} - safe)
+            + ("; if it is new, add it with another apply" if name in unknown else "")
+            for name in sorted({*unknown, *(each.database for each in found)} - safe)
         ]
 
     @asynccontextmanager
