@@ -23,13 +23,14 @@ layers:
   app: {APP}
 """
 SHORT_S = 360
+RECORDS = f"shop A {VIP}\n_acme-challenge.www.blog CNAME proofs\n"
 
 
 @pytest.fixture(scope="module")
 def edges(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     folder = tmp_path_factory.mktemp("public")
     (folder / "dns.key").write_text(run(["tsig-keygen", "holdfast"]))
-    with machines(folder, SPEC) as made, name_server(HERE, folder, "zonesub TXT", f"shop A {VIP}\n"):
+    with machines(folder, SPEC) as made, name_server(HERE, folder, "zonesub TXT", RECORDS):
         made.holdfast("apply", "-y", timeout_s=400)
         yield made
 
@@ -100,6 +101,26 @@ def test_a_wildcard_is_proved_by_dns(edges: LabCluster, pebble: Authority) -> No
     finish_rounds(edges, "abc")
     assert pebble.issued == 2
     assert not run(["dig", "+short", f"@{HERE}", "_acme-challenge.example.org", "TXT"]).strip()
+
+
+def test_a_challenge_follows_a_cname(edges: LabCluster, pebble: Authority) -> None:
+    edges.edit(f"[{NAME}, ", f"[{NAME}, www.blog.example.org, ")
+    edges.holdfast("apply", "-y", timeout_s=400)
+    agreed(edges, pebble, "abc", "www.blog.example.org")
+    finish_rounds(edges, "abc")
+    assert not run(["dig", "+short", f"@{HERE}", "proofs.example.org", "TXT"]).strip()
+
+
+def test_a_stolen_key_is_replaced_as_the_readme_says(edges: LabCluster, pebble: Authority) -> None:
+    public_key = ("openssl", "pkey", "-pubout", "-in", "/etc/holdfast/public/edge.pem")
+    before, stolen = agreed(edges, pebble, "abc"), edges.inside("a", *public_key)
+    for host in edges.hosts:
+        edges.inside(host, "systemctl", "stop", "edge-acme.timer", "edge-acme.service", "edge-acme-peers.socket")
+    for host in edges.hosts:
+        edges.inside(host, "env", "-C", "/var/lib/dehydrated", "rm", "-rf", "installed.json", "certs", "accounts")
+    edges.holdfast("apply", "-y", timeout_s=400)
+    agreed(edges, pebble, "abc", not_this=before)
+    assert edges.inside("a", *public_key) != stolen
 
 
 def test_it_is_renewed_while_a_host_is_dead_which_gets_it_on_its_return(edges: LabCluster, tmp_path: Path) -> None:
