@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help install wheel demo test test-long check fix docs lock bench clean distclean
+.PHONY: help install wheel demo test test-long check fix docs site lock bench clean distclean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -27,6 +27,9 @@ fix: ## repair what a machine can repair
 
 docs: ## rewrite generated pages and golden files
 	@scripts/docs
+
+site: ## the documentation with search, in build/site/; it needs no web server
+	@scripts/site
 
 lock: ## renew the list of packages that are installed, with their hashes
 	@scripts/lock

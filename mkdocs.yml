@@ -1,0 +1,122 @@
+site_name: Holdfast
+site_description: High availability for ordinary Debian servers, without Kubernetes
+site_dir: build/site
+hooks: [scripts/site_hooks.py]
+
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+# People read this during an outage, so it works from a folder and loads nothing from the internet.
+theme:
+  name: material
+  font: false
+  icon: {logo: material/anchor}
+  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: indigo}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: indigo}
+extra_css: [site.css]
+plugins:
+  - search: {separator: '[\s\-,:!=\[\]()"`/]+|\.(?!\d)'}
+  - offline
+extra:
+  # The hooks write this file. Without one of this name, the plugin `offline` loads its own from a CDN.
+  polyfills: [assets/iframe-worker.js]
+
+markdown_extensions:
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      # The anchors that GitHub makes.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+
+nav:
+  - Start:
+      - Home: index.md
+      - Overview: overview.md
+      - Install: how-to/install.md
+      - Tutorial: tutorial.md
+      - Promises and limits: limits.md
+      - Plan your servers: how-to/plan.md
+      - Example plans: examples/plans/README.md
+  - Set up:
+      - Servers:
+          - Your own servers: how-to/real-servers.md
+          - Start with one server: how-to/one-server.md
+          - SSH from outside: how-to/outside.md
+          - Preflight: how-to/preflight.md
+          - WireGuard: how-to/wireguard.md
+      - Providers:
+          - Hetzner Cloud: how-to/hetzner-cloud.md
+          - DigitalOcean: how-to/digitalocean.md
+          - Proxmox: how-to/proxmox.md
+          - Any three servers: how-to/any-three-servers.md
+          - Floating IPs and DNS: how-to/announce.md
+          - Rehearse in the lab: how-to/provider-lab.md
+      - Applications:
+          - Your own application: how-to/another-app.md
+          - PHP and WordPress: how-to/php.md
+          - Debian packages: how-to/packages.md
+          - Several applications: how-to/several-apps.md
+          - Move a site in or out: how-to/move-in.md
+          - Certificates: how-to/certificates.md
+          - Mail: how-to/mail.md
+          - PostgreSQL extensions: how-to/extensions.md
+          - The sample shop: examples/shop/README.md
+  - Operate:
+      - Protect your data:
+          - Backups: how-to/backups.md
+          - Restore: how-to/restore.md
+          - A second site: how-to/second-site.md
+      - Monitor:
+          - Set up alerts: how-to/alerts.md
+          - Console: how-to/console.md
+          - Logs: how-to/logs.md
+      - Change:
+          - Settings: how-to/upgrade.md
+          - Hosts: how-to/hosts.md
+          - Staging: how-to/staging.md
+          - CI pipeline: how-to/pipeline.md
+          - Major upgrades: how-to/major-upgrades.md
+      - Secure:
+          - Patch: how-to/patch.md
+          - Audit: how-to/audit.md
+          - People and secrets: how-to/people.md
+      - Test:
+          - Drills: how-to/drills.md
+          - Load tests: how-to/load-tests.md
+          - Soak tests: how-to/soak.md
+  - How it works:
+      - Failover: explanation/failover.md
+      - Early failover: explanation/early-failover.md
+      - Durability: explanation/durability.md
+      - Which database: explanation/which-database.md
+      - Load balancing: explanation/edge-balancing.md
+      - Full and failing disks: explanation/disks.md
+      - Security: explanation/security.md
+      - The drill checker: explanation/checker.md
+      - Measurements: measured.md
+  - Reference:
+      - reference/cluster-yaml.md
+      - reference/cli.md
+      - reference/answers.md
+      - reference/databases.md
+      - reference/alerts.md
+      - reference/warnings.md
+      - reference/faults.md
+      - glossary.md
+      - All components: reference/components.md
+      - Components: components/*/README.md
+  - Project:
+      - CHANGELOG.md
+      - ARCHITECTURE.md
+      - CONTRIBUTING.md
+      - STYLE.md
+      - Long test results: long-tests.md
+      - Soak test results: soak-matrix.md
