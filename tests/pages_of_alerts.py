@@ -1,51 +1,55 @@
-"""The generated reference pages of alerts and warnings, as text."""
+"""The generated reference page of alerts, as text."""
 
 import re
+import textwrap
+from functools import cache
 
-from holdfast.components.prometheus.alerts import OWN_ALERTS
-from holdfast.design.design import Design
+import house
+from holdfast.components import registry
+from holdfast.model.alert import Alert
 from holdfast.model.monitoring import MetricsTerms
-from holdfast.model.warnings import Code
-from pages import FRESH, _wrapped
+from pages import FRESH
+from test_contract import home
+
+INTRODUCTION = """\
+Each alert that a cluster can send has a section here, to which its message leads
+([set alerts up](../how-to/alerts.md)). An alert is *urgent* if visitors are affected now, or may be within hours. The
+others can wait for the morning.
+
+Replace `HOST` with the host that the alert names. When the problem is mended, the alert leaves `holdfast alert list`,
+and you get a message that it is over."""
 
 
-def alerts_page(*designs: Design) -> str:
-    """Return docs/reference/alerts.md: every alert that engines bring along."""
-    found = {
-        alert.name: (each.component, alert)
-        for design in designs
-        for each, declaration in design.declarations.items()
-        for offer in declaration.offers
-        if isinstance(offer.terms, MetricsTerms)
-        for alert in offer.terms.alerts
-        if alert.remedy != "nothing"
-    }
-    text = (
-        "These are the alerts that a cluster can send ([set them up](../how-to/alerts.md)). An alert is *urgent* if "
-        "customers are affected now, or will be within hours."
-    )
+@cache
+def alerts() -> dict[str, Alert]:
+    """Return the alerts of all engines that people get, urgent ones first."""
+    designs = (home(name) for name, each in registry().items() if each.kind or each.leading.begin_term)
+    offers = (offer for design in designs for each in design.declarations.values() for offer in each.offers)
+    found = (alert for offer in offers if isinstance(offer.terms, MetricsTerms) for alert in offer.terms.alerts)
+    return {each.name: each for each in sorted(found, key=lambda each: (not each.urgent, each.name)) if each.topic}
+
+
+def written() -> dict[str, str]:
+    """Return the sections of every component's alerts.md, with links that work from the reference page."""
+    texts = (path.read_text().replace("../../../../docs/", "../") for path in house.COMPONENTS.glob("*/alerts.md"))
+    return dict(each.strip().split("\n\n", 1) for text in texts for each in text.split("\n## ")[1:])
+
+
+def alerts_page() -> str:
+    """Return docs/reference/alerts.md."""
     rows = (
-        f"| `{name}` | {_sentence(alert.what)} | {_sentence(alert.remedy).replace('|', chr(92) + '|')} | "
-        f"{'yes' if alert.urgent else ''} | {component} |"
-        for name, (component, alert) in sorted(found.items(), key=lambda each: (not each[1][1].urgent, each[0]))
+        f"| [{name}](#{name.lower()}) | {_urgency(each).lower()} | {_sentence(each.what)} |"
+        for name, each in alerts().items()
     )
-    table = ["| alert | what is wrong | what to do | urgent | found by |", "|---|---|---|---|---|", *rows]
-    return "\n".join(["# Alerts", "", FRESH, "", _wrapped(text), "", *table]) + "\n"
+    blocks = ["# Alerts", FRESH, INTRODUCTION, "\n".join(["| alert | urgency | message |", "|---|---|---|", *rows])]
+    for name, each in alerts().items():
+        message = textwrap.fill(f'**{_urgency(each)}:** "{_sentence(each.what)}"', 120)
+        blocks += [f"## {name}", message, written()[name]]
+    return "\n\n".join(blocks) + "\n"
 
 
-def warnings_page() -> str:
-    """Return the page of the codes of warnings."""
-    text = (
-        "A warning tells of something that will go wrong unless somebody acts; the member is still healthy. Its text "
-        "may change between versions, its code does not. Scripts find the codes in `holdfast status --json`, as the "
-        "keys of each member's `warnings`. With a `metrics` layer they are the label `code` of "
-        "`holdfast_member_warning`, and of the [alert](alerts.md) `MemberWarning`. Some problems with "
-        "backups make their member *degraded* instead, and then have no code."
-    )
-    alerts = {code: OWN_ALERTS.get(code, "MemberWarning") for code in Code}
-    rows = (f"| `{code.name}` | {code.value} | {f'`{name}`' if name else 'none'} |" for code, name in alerts.items())
-    table = ["| code | meaning | alert |", "|---|---|---|", *rows]
-    return "\n".join(["# Warnings", "", FRESH, "", _wrapped(text), "", *table]) + "\n"
+def _urgency(alert: Alert) -> str:
+    return "Urgent" if alert.urgent else "Not urgent"
 
 
 def _sentence(template: str) -> str:

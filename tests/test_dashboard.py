@@ -3,6 +3,7 @@
 import socket
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -63,6 +64,14 @@ def first_line(address: tuple[str, int], request: bytes) -> bytes:
 def test_a_stranger_cannot_fill_the_memory(page: tuple[str, int], size: bytes) -> None:
     request = b"POST /login HTTP/1.1\r\nContent-Length: " + size + b"\r\n\r\n"
     assert first_line(page, request) == b"HTTP/1.1 413 Request Entity Too Large"
+
+
+def test_the_link_of_an_alert_needs_no_login(
+    page: tuple[str, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "runbook.html").write_text("what to do")
+    monkeypatch.setattr(f"{Page.__module__}.RUNBOOK", tmp_path / "runbook.html")
+    assert first_line(page, b"GET /runbook HTTP/1.1\r\n\r\n") == b"HTTP/1.1 200 OK"
 
 
 def test_silent_visitors_keep_nobody_out(page: tuple[str, int]) -> None:

@@ -24,7 +24,6 @@ from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
 from house import ROOT
-from test_contract import home
 
 UPDATE = os.environ.get("UPDATE_DOCS") == "1"
 EXAMPLE = ROOT / "cluster.yaml"
@@ -76,11 +75,7 @@ def test_the_page_of_faults_is_fresh() -> None:
 
 
 def test_the_page_of_alerts_is_fresh() -> None:
-    must_be_fresh(
-        ROOT / "docs/reference/alerts.md",
-        pages_of_alerts.alerts_page(home("sitekeeper"), home("prometheus"), home("galera")),
-    )
-    must_be_fresh(ROOT / "docs/reference/warnings.md", pages_of_alerts.warnings_page())
+    must_be_fresh(ROOT / "docs/reference/alerts.md", pages_of_alerts.alerts_page())
 
 
 def test_every_exit_code_has_a_meaning() -> None:

@@ -61,6 +61,7 @@ LAZY = {
     "aiomysql": "takes 100 ms, and only drills need it",
     "psycopg": "takes 100 ms, and only drills need it",
     "redis": "takes 100 ms, and only drills need it",
+    "holdfast.views.runbook": "loads a Markdown parser, and only plans for a console need it",
     "holdfast.wire.ssh": "takes 130 ms, and only verbs that ask servers need it",
     "holdfast.components.nginx.tls": "reads certificates with a library of 100 ms; few bring their own",
 }

@@ -59,6 +59,7 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
         "  ▲ store@b  degraded  lags by 40 MB\n"
         "  → host c: check its power and network (in the lab: holdfast lab power on c)\n"
         "  → store@b: holdfast status --watch\n"
+        "  → troubleshooting, step by step: holdfast runbook\n"
         "\n         a"
     )
 

@@ -14,6 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", fact: outdated services, member: base, vital: "true", job: host, host: a}
             exp_annotations:
+              runbook: holdfast runbook restartoverdue
               what: 2 services on a have needed a restart for a week, to load their updates
               remedy: holdfast apply restarts them, one member at a time
   - interval: 1h
@@ -28,6 +29,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", fact: days unpatched, host: a}
             exp_annotations:
+              runbook: holdfast runbook securityupdatesoverdue
               what: security updates have been pending on a for 8 days
               remedy: holdfast patch; holdfast status names the packages
       - {alertname: VulnerabilityExploited, eval_time: 9h}
@@ -36,6 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", fact: exploited vulnerabilities, host: a}
             exp_annotations:
+              runbook: holdfast runbook vulnerabilityexploited
               what: a has 2 vulnerabilities that are known to be exploited
               remedy: holdfast patch; holdfast status names the packages
       - {alertname: VulnerabilityRemote, eval_time: 30h}
@@ -44,5 +47,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", fact: remote vulnerabilities, host: a}
             exp_annotations:
+              runbook: holdfast runbook vulnerabilityremote
               what: a has 2 vulnerabilities that can be exploited over the network
               remedy: holdfast patch; holdfast status names the packages

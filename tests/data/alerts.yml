@@ -13,6 +13,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: host, host: a}
             exp_annotations:
+              runbook: holdfast runbook hostdown
               what: host a does not answer; nobody could write to the database for about 2 s
               remedy: "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST"
       - alertname: HostDiedLately
@@ -31,6 +32,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", proxy: sql_leader, job: haproxy, host: a}
             exp_annotations:
+              runbook: holdfast runbook databaseunreachable
               what: applications on a cannot reach a database that accepts writes
               remedy: holdfast status shows whether the database is down, or only unreachable from that host
 
@@ -46,6 +48,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: postgres}
             exp_annotations:
+              runbook: holdfast runbook databasewithoutleader
               what: "postgres has no leader: nobody can write"
               remedy: holdfast status shows why no member is promoted
 
@@ -65,6 +68,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: postgres}
             exp_annotations:
+              runbook: holdfast runbook databasewithoutstandby
               what: "no replica of postgres is synchronous: losing one more server could lose commits"
               remedy: bring back a host with a replica; holdfast status shows why it is not replicating
 
@@ -84,23 +88,25 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical, follows: "true", member: valkey, vital: "true", job: host, host: a}
-            exp_annotations: {what: "valkey on a: it is stopped", remedy: start it}
+            exp_annotations: {what: "valkey on a: it is stopped", remedy: start it, runbook: holdfast runbook engineunhealthy}
       - alertname: HelperUnhealthy
         eval_time: 7m
       - alertname: HelperUnhealthy
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "true", member: watcher, vital: "false", job: host, host: b}
-            exp_annotations: {what: "watcher on b: it hangs", remedy: restart it}
+            exp_annotations: {what: "watcher on b: it hangs", remedy: restart it, runbook: holdfast runbook helperunhealthy}
       - alertname: MemberWarning
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", member: pki, host: b, code: CERTIFICATE_EXPIRING}
             exp_annotations:
+              runbook: holdfast runbook certificate_expiring
               what: "pki on b: a certificate ends soon"
               remedy: nothing is broken yet; holdfast status shows it too
           - exp_labels: {severity: warning, follows: "false", member: app, host: c}
             exp_annotations:
+              runbook: holdfast runbook certificate_expiring
               what: "app on c: a job failed"
               remedy: nothing is broken yet; holdfast status shows it too
 
@@ -116,6 +122,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", file: /run/members.prom, job: host, host: c}
             exp_annotations:
+              runbook: holdfast runbook healthchecksstale
               what: c has not run its health checks for 15m 0s
               remedy: "on that host: journalctl -u prometheus-members"
       - alertname: MemoryAlmostFull
@@ -123,6 +130,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: host, host: a}
             exp_annotations:
+              runbook: holdfast runbook memoryalmostfull
               what: a has 1.25% of its memory left
               remedy: "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head"
       - alertname: AlertsNotDelivered
@@ -130,6 +138,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", integration: email, reason: other, job: alerts, host: b}
             exp_annotations:
+              runbook: holdfast runbook alertsnotdelivered
               what: b cannot send alerts by email
               remedy: "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test"
 
@@ -145,6 +154,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", mountpoint: /, fstype: ext4, job: host, host: a}
             exp_annotations:
+              runbook: holdfast runbook diskfillssoon
               what: the disk at / of a will be full within three days
               remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
 
@@ -168,6 +178,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", mountpoint: /, fstype: ext4, job: host, host: a}
             exp_annotations:
+              runbook: holdfast runbook diskfillsnow
               what: the disk at / of a will be full within the hour
               remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
       - alertname: DiskNearlyFull
@@ -177,6 +188,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", mountpoint: /, fstype: ext4, job: host, host: c}
             exp_annotations:
+              runbook: holdfast runbook disknearlyfull
               what: the disk at / of c has 5% left
               remedy: "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
   # A host that reboots in its turn wakes nobody, unless it stays away.

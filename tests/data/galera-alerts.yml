@@ -18,6 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera}
             exp_annotations:
+              runbook: holdfast runbook databasewithoutwriter
               what: "no member of galera accepts writes"
               remedy: holdfast status shows which member the others are waiting for
       - alertname: DatabaseWithoutSecondCopy
@@ -27,6 +28,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera}
             exp_annotations:
+              runbook: holdfast runbook databasewithoutsecondcopy
               what: "only one member of galera is synced: losing its server would stop the database"
               remedy: bring back the others; holdfast status shows why they are not synced
 
@@ -49,6 +51,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: c}
             exp_annotations:
+              runbook: holdfast runbook databasememberbehind
               what: galera on c has not been synced for half an hour
               remedy: a state transfer (SST) of a large database is slow; the member's journal shows its progress
       - alertname: DatabaseConnectionsHigh
@@ -58,6 +61,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, follows: "false", job: galera, host: a}
             exp_annotations:
+              runbook: holdfast runbook databaseconnectionshigh
               what: galera on a has 90% of its connections in use
               remedy: "see who holds them: SHOW PROCESSLIST; or raise the limit with parameters: {max_connections: …}"
       - alertname: DatabaseTransactionOpen
@@ -67,6 +71,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: b}
             exp_annotations:
+              runbook: holdfast runbook databasetransactionopen
               what: "a transaction on b has been open for 1h 10m 0s: the undo log grows"
               remedy: "find it, and KILL its thread: SELECT trx_mysql_thread_id, trx_started, trx_query FROM information_schema.INNODB_TRX ORDER BY trx_started"
 
@@ -84,5 +89,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, follows: "false", job: galera, host: b}
             exp_annotations:
+              runbook: holdfast runbook databaseflowcontrol
               what: "flow control: all writes to galera wait for b, which is slower than the others"
               remedy: "check the disk and CPU load of that host; a very large transaction has the same effect"

@@ -19,7 +19,7 @@ from holdfast.design.lab_exits import exits
 from holdfast.design.load import load, recipe_of, release_of, tree_of
 from holdfast.lab.owner import reached_from_outside
 from holdfast.model.errors import UsageError
-from holdfast.model.parts import PICTURE
+from holdfast.model.parts import PICTURE, RUNBOOK
 from holdfast.model.recipe import contents
 from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner import gate
@@ -146,9 +146,18 @@ def cluster_of(
     async def reach(host: Host) -> Wire:
         return await connect(address_of(file, replace(design.spec, hosts=(host,)), host.name))
 
-    # Most verbs need no picture, and a plan asks for it several times.
-    drawn = cache(lambda: {PICTURE: topology_template(design)})
+    # Most verbs need neither, and a plan asks for them several times.
+    drawn = cache(lambda: {PICTURE: topology_template(design), **_runbook(design.spec)})
     return Cluster(file, design, vault, open_wire, tell, timeout_s, frozenset(without), drawn, reach)
+
+
+def _runbook(spec: Spec) -> dict[str, str]:
+    """Return the runbook as a value, if the cluster has a console to show it."""
+    if not spec.of_kind("metrics"):
+        return {}
+    from holdfast.views.runbook import runbook_page
+
+    return {RUNBOOK: runbook_page()}
 
 
 def site_in_charge(cluster: Cluster) -> str:

@@ -114,6 +114,16 @@ VERBS = {
         "What is wrong now and why; what went wrong before, and what customers noticed.",
         ("holdfast diagnose", "holdfast diagnose --at '2026-12-18 03:04'"),
     ),
+    "runbook": Verb(
+        LOOK,
+        "Troubleshooting: what to do about a symptom, an alert or a warning.",
+        (
+            "holdfast runbook",
+            "holdfast runbook HostDown",
+            "holdfast runbook disk full",
+            "holdfast runbook --html >runbook.html",
+        ),
+    ),
     "audit": Verb(
         LOOK,
         "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",

@@ -21,6 +21,7 @@ from holdfast.model.parts import (
     LAB_KEY,
     OWN_NAMES,
     PICTURE,
+    RUNBOOK,
     Certificate,
     File,
     KeyPair,
@@ -246,7 +247,7 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    known = {"pki/ca.crt", PICTURE, OWN_NAMES, LAB_KEY}
+    known = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY}
     for part in (part for own in parts.values() for part in own):
         if isinstance(part, Secret):
             known |= {part.name, old(part.name), new(part.name)}

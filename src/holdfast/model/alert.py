@@ -7,6 +7,9 @@ from typing import Any
 
 from holdfast.model.probes import Output
 
+# The remedy of alerts that only programs get.
+NO_REMEDY = "nothing"
+
 
 @dataclass(frozen=True, slots=True)
 class Alert:
@@ -18,6 +21,8 @@ class Alert:
       ``remedy``: what to do.
     - ``urgent``: customers notice it, or will within hours.
     - ``follows``: a dead host brings it about on others: it is not told while one is dead.
+    - ``topic_label``: a label whose value names its section of the runbook. By default its own name does; write that
+      section in ``alerts.md`` of the component.
     """
 
     name: str
@@ -27,6 +32,14 @@ class Alert:
     for_s: int = 60
     urgent: bool = False
     follows: bool = False
+    topic_label: str = ""
+
+    @property
+    def topic(self) -> str:
+        """A template for the anchor of its section in the runbook; "" if there is nothing to do."""
+        if self.topic_label:
+            return f"{{{{ $labels.{self.topic_label} | toLower }}}}"
+        return "" if self.remedy == NO_REMEDY else self.name.lower()
 
 
 STANDBY_NOT_READY = Alert(
@@ -47,13 +60,15 @@ def at_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
 
 @dataclass(frozen=True, slots=True)
 class ActiveAlert:
-    """An alert that is in force. ``since``: when it began."""
+    """An alert that is in force. ``since``: when it began. ``runbook``: the command that prints what to do."""
 
     name: str
     what: str
     remedy: str
     since: datetime
     urgent: bool
+    runbook: str = ""
+    runbook_url: str = ""
 
     def as_json(self) -> dict[str, Any]:
         """Return it as stable JSON data, its moment in UTC."""

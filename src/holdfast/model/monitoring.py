@@ -12,6 +12,7 @@ from holdfast.model.spec import Options, Spec
 from holdfast.model.terms import Terms
 
 UserName = Annotated[str, matching("[a-z][a-z0-9-]{0,31}", "a name of small letters, digits and '-'")]
+PageUrl = Annotated[str, matching(r"https?://[\w.:/~%?&=+-]+", "a URL such as https://example.org/runbook.html")]
 
 
 class Page(Section):
@@ -35,6 +36,11 @@ class MonitoringOptions(Options):
     """Options that every engine of metrics has."""
 
     page: Page = Field(default=Page(), description="Settings of the web console.")
+    runbook_url: PageUrl = Field(
+        default="",
+        description="Where you have published the output of `holdfast runbook --html`; alerts link to it. By default "
+        "they link to the console, if that is public.",
+    )
 
     @property
     def alerts_somebody(self) -> bool:
@@ -89,6 +95,12 @@ def page_url(spec: Spec, options: MonitoringOptions) -> str:
     """Return where people find the page, "" when it is not public."""
     address = spec.entry.vip or spec.hosts[0].address
     return f"https://{address}:{PAGE_PORT}/" if options.page.public else ""
+
+
+def runbook_url(spec: Spec, options: MonitoringOptions) -> str:
+    """Return the page that alerts link to, "" when there is none that a browser could reach."""
+    console = page_url(spec, options)
+    return options.runbook_url or (console and f"{console}runbook")
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,8 @@ IMPORTED = "vault/imported/"
 PUBLIC = "public"
 # The picture of the design, which is drawn where the command line runs: a value that everybody may see.
 PICTURE = "picture"
+# The runbook as a web page, which is made there too.
+RUNBOOK = "runbook"
 # What a machine was called before, and other names in its file of hosts: only itself knows them.
 OWN_NAMES = "host/names"
 # The public key of the folder's lab as a line of authorized_keys; empty without a lab.

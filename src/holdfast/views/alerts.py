@@ -20,4 +20,5 @@ def alerts_lines(found: Iterable[ActiveAlert]) -> RenderableType:
             say((f"{sign} {clean(each.what)}", colour), f" ({since})"),
             say(f"→ {clean(each.remedy)}", indent=2, hang=2),
         ]
+        lines += [say(f"→ {clean(way)}", indent=2, hang=2) for way in (each.runbook, each.runbook_url) if way]
     return Page(tuple(lines) or (say("no alert is firing"),))

@@ -15,10 +15,8 @@ NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  see the remedies
 
 def present_lines(status: Status) -> Page:
     """Return what is wrong at this moment, with its cause and what helps."""
-    wrong = what_is_wrong(status)
-    if not wrong:
-        return Page((say(("What is wrong now", "bold")), say("  nothing: every member is well"), *_warnings(status)))
-    return Page((say(("What is wrong now", "bold")), *wrong))
+    well = (say("  nothing: every member is well"), say("  → if the site fails all the same: holdfast runbook"))
+    return Page((say(("What is wrong now", "bold")), *(what_is_wrong(status) or well), *_warnings(status)))
 
 
 def _warnings(status: Status) -> Iterator[Line]:

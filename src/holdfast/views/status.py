@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
-from holdfast.design.cluster_status import Status
+from holdfast.design.cluster_status import HEALTHY, Status
 from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.probes import Reading, State
@@ -16,6 +16,7 @@ from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, by_urgency
 from holdfast.views.text import clean, counted, listed, plural, unique
 
 NOT_AVAILABLE = "not available here"
+_RUNBOOK = "→ troubleshooting, step by step: holdfast runbook"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +45,8 @@ class StatusView:
 
 def what_is_wrong(status: Status) -> tuple[Line, ...]:
     """Return what is not well now, with causes and remedies; nothing when all is."""
-    return (*_violations(status.violations), *_trouble(problems(status)))
+    runbook = () if status.health == HEALTHY else (say((_RUNBOOK, "cyan"), indent=2, hang=2),)
+    return (*_violations(status.violations), *_trouble(problems(status)), *runbook)
 
 
 def headline(status: Status) -> Line:

@@ -7,6 +7,7 @@ from holdfast.model.component import Context, Declaration, Need, Offer
 from holdfast.model.monitoring import PAGE_PORT, MetricsTerms, MonitoringOptions, Page, WebConsole
 from holdfast.model.parts import (
     PICTURE,
+    RUNBOOK,
     Certificate,
     Directory,
     Effect,
@@ -79,8 +80,9 @@ def build(context: Context) -> tuple[Part, ...]:
         Secret(SESSIONS, length=48),
         *(Secret(password(user), length=24) for user in page.users),
         _own("settings.json", _settings(context, page)),
-        # (It is no secret, but nobody wants to read how it differs.)
+        # (They are no secrets, but nobody wants to read how they differ.)
         _own("topology.svg", value(PICTURE)),
+        _own("runbook.html", value(RUNBOOK)),
         *package(__package__, NAME, unit=SOCKET, effect=Effect.RESTART),
         *(_restarting(f"{LIBRARY}/{NAME}/{name}", render(__package__, f"{name}.j2")) for name in STATIC),
         *_units(page),

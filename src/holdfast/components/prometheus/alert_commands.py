@@ -60,6 +60,8 @@ def read_alerts(output: Output) -> tuple[ActiveAlert, ...]:
             each["annotations"].get("remedy", ""),
             datetime.fromisoformat(each["startsAt"]),
             each["labels"].get("severity") == "critical",
+            each["annotations"].get("runbook", ""),
+            each["annotations"].get("runbook_url", ""),
         )
         for each in json.loads(output.stdout)
     )

@@ -1,6 +1,6 @@
 """What is dangerous for a host, for its members, and for the monitoring itself."""
 
-from holdfast.model.alert import Alert
+from holdfast.model.alert import NO_REMEDY, Alert
 from holdfast.model.monitoring import Chart, Limit
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT
 from holdfast.model.warnings import Code
@@ -55,7 +55,7 @@ OF_HOSTS = (
         DIED_LATELY,
         'up{job="host"} == 0 and max_over_time(up{job="host"}[1h]) == 1',
         "host {{ $labels.host }} died within the last hour",
-        "nothing",
+        NO_REMEDY,
         for_s=0,
     ),
     Alert(
@@ -81,6 +81,7 @@ OF_HOSTS = (
         f"{_WHO}: {_says('warning', 'warning', ('host', 'member', 'code'))}",
         "nothing is broken yet; holdfast status shows it too",
         for_s=900,
+        topic_label="code",
     ),
     Alert(
         "HealthChecksStale",
@@ -157,7 +158,7 @@ OF_MONITORING = (
         urgent=True,
     ),
     # Always in force: its silence is the alarm.
-    Alert("Heartbeat", "vector(1)", "the monitoring works", "nothing", for_s=0),
+    Alert("Heartbeat", "vector(1)", "the monitoring works", NO_REMEDY, for_s=0),
 )
 
 CHARTS = (

@@ -10,7 +10,7 @@ from holdfast.components.prometheus.spec import MetricsOptions, files, servers, 
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
 from holdfast.model.damaged_data import put_aside
 from holdfast.model.history import History
-from holdfast.model.monitoring import MetricsTerms, page_url
+from holdfast.model.monitoring import MetricsTerms, page_url, runbook_url
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import HEAD, render
@@ -100,7 +100,7 @@ def _server(context: Context) -> Iterable[Part]:
     asked, keep = context.bound(MetricsTerms), MetricsOptions.of(context.layer).keep
     yield Package("prometheus")
     yield _json(config, rules.configuration(asked, context.bound(AlertsTerms), judged, TLS), SERVER)
-    yield _json(judged, rules.rules(asked), SERVER)
+    yield _json(judged, rules.rules(asked, runbook_url(context.spec, MetricsOptions.of(context.layer))), SERVER)
     arguments = render(
         __package__, "server.j2", address=context.host.address, port=SERVER_PORT, keep=keep, folder=FOLDER
     )

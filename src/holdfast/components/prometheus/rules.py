@@ -1,6 +1,7 @@
 """Whom a server asks, and by which rules it judges the answers."""
 
 from collections.abc import Mapping
+from functools import partial
 from itertools import groupby
 from typing import Any
 
@@ -55,26 +56,29 @@ def _job(name: str, own: Metrics, keys: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def rules(metrics: Metrics) -> dict[str, Any]:
-    """Return the rules of all engines that have some."""
+def rules(metrics: Metrics, runbook_url: str) -> dict[str, Any]:
+    """Return the rules of all engines that have some. ``runbook_url``: the page that alerts link to, or ""."""
+    rule = partial(_rule, runbook_url=runbook_url)
     groups: list[dict[str, Any]] = []
     for name, own in _jobs(metrics).items():
         terms = own[0].offer.terms
         swift = [each for each in terms.alerts if each.for_s < SELDOM_S]
         records = [{"record": record, "expr": expression} for record, expression in terms.records.items()]
         if swift or records:
-            at_once = [*records, *map(_rule, swift)]
+            at_once = [*records, *map(rule, swift)]
             groups.append({"name": f"{name} at once", "interval": f"{OFTEN_S}s", "rules": at_once})
         if slow := [each for each in terms.alerts if each not in swift]:
-            groups.append({"name": name, "rules": list(map(_rule, slow))})
+            groups.append({"name": name, "rules": list(map(rule, slow))})
     return {"groups": groups}
 
 
-def _rule(alert: Alert) -> dict[str, Any]:
+def _rule(alert: Alert, runbook_url: str) -> dict[str, Any]:
+    link = {"runbook_url": f"{runbook_url}#{alert.topic}"} if runbook_url else {}
+    runbook = {"runbook": f"holdfast runbook {alert.topic}", **link} if alert.topic else {}
     return {
         "alert": alert.name,
         "expr": alert.when,
         "for": f"{alert.for_s}s",
         "labels": {"severity": "critical" if alert.urgent else "warning", "follows": str(alert.follows).lower()},
-        "annotations": {"what": alert.what, "remedy": alert.remedy},
+        "annotations": {"what": alert.what, "remedy": alert.remedy, **runbook},
     }

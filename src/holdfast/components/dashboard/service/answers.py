@@ -50,6 +50,7 @@ def alerts(sources: Sources, _words: Words) -> list[Data]:
             "labels": each["labels"],
             "what": each["annotations"]["what"],
             "remedy": each["annotations"].get("remedy", ""),
+            "topic": each["annotations"].get("runbook", "").rpartition(" ")[2],
             "since": each["startsAt"],
             "urgent": each["labels"].get("severity") == "critical",
             "acknowledged": bool(each["status"]["silencedBy"]),

@@ -32,6 +32,11 @@ HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
+RUNBOOK = Path("/etc/dashboard/runbook.html")
+RUNBOOK_HEADERS = {
+    "Content-Type": "text/html; charset=utf-8",
+    "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'",
+}
 COOKIE = "holdfast"
 # What the address of the login says after a wrong password.
 WRONG = "wrong"
@@ -92,6 +97,9 @@ class Page(BaseHTTPRequestHandler):
         url, user = urlsplit(self.path), self._user()
         if url.path == "/page.css":
             self._file(*STATIC[url.path])
+        elif url.path == "/runbook":
+            # It says nothing about this cluster, so whoever follows an alert's link needs no password.
+            self._end(HTTPStatus.OK, RUNBOOK.read_bytes(), RUNBOOK_HEADERS)
         elif not user:
             self._login_form(wrong=url.query == WRONG) if url.path == "/" else self._end(HTTPStatus.UNAUTHORIZED)
         elif url.path == "/":

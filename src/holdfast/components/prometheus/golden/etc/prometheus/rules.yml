@@ -24,7 +24,8 @@
      },
      "annotations": {
       "what": "applications on {{ $labels.host }} cannot reach a database that accepts writes",
-      "remedy": "holdfast status shows whether the database is down, or only unreachable from that host"
+      "remedy": "holdfast status shows whether the database is down, or only unreachable from that host",
+      "runbook": "holdfast runbook databaseunreachable"
      }
     }
    ]
@@ -43,7 +44,8 @@
      },
      "annotations": {
       "what": "host {{ $labels.host }} does not answer{{ with query \"holdfast_interruption_seconds > 0\" }}; nobody could write to the database for about {{ . | first | value | printf \"%.0f\" }} s{{ end }}",
-      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST"
+      "remedy": "check its power and network; if it is lost for good, set up a new server and run holdfast replace HOST",
+      "runbook": "holdfast runbook hostdown"
      }
     },
     {
@@ -74,7 +76,8 @@
      },
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
-      "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}"
+      "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}",
+      "runbook": "holdfast runbook engineunhealthy"
      }
     },
     {
@@ -87,7 +90,8 @@
      },
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"reason\" }}{{ end }}",
-      "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}"
+      "remedy": "{{ with query (printf \"holdfast_member_reason{host=%q,member=%q}\" $labels.host $labels.member) }}{{ . | first | label \"remedy\" }}{{ end }}",
+      "runbook": "holdfast runbook helperunhealthy"
      }
     },
     {
@@ -100,7 +104,8 @@
      },
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
-      "remedy": "nothing is broken yet; holdfast status shows it too"
+      "remedy": "nothing is broken yet; holdfast status shows it too",
+      "runbook": "holdfast runbook {{ $labels.code | toLower }}"
      }
     },
     {
@@ -113,7 +118,8 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has not run its health checks for {{ $value | humanizeDuration }}",
-      "remedy": "on that host: journalctl -u prometheus-members"
+      "remedy": "on that host: journalctl -u prometheus-members",
+      "runbook": "holdfast runbook healthchecksstale"
      }
     },
     {
@@ -126,7 +132,8 @@
      },
      "annotations": {
       "what": "{{ $value }} services on {{ $labels.host }} have needed a restart for a week, to load their updates",
-      "remedy": "holdfast apply restarts them, one member at a time"
+      "remedy": "holdfast apply restarts them, one member at a time",
+      "runbook": "holdfast runbook restartoverdue"
      }
     },
     {
@@ -139,7 +146,8 @@
      },
      "annotations": {
       "what": "security updates have been pending on {{ $labels.host }} for {{ $value }} days",
-      "remedy": "holdfast patch; holdfast status names the packages"
+      "remedy": "holdfast patch; holdfast status names the packages",
+      "runbook": "holdfast runbook securityupdatesoverdue"
      }
     },
     {
@@ -152,7 +160,8 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that are known to be exploited",
-      "remedy": "holdfast patch; holdfast status names the packages"
+      "remedy": "holdfast patch; holdfast status names the packages",
+      "runbook": "holdfast runbook vulnerabilityexploited"
      }
     },
     {
@@ -165,7 +174,8 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value }} vulnerabilities that can be exploited over the network",
-      "remedy": "holdfast patch; holdfast status names the packages"
+      "remedy": "holdfast patch; holdfast status names the packages",
+      "runbook": "holdfast runbook vulnerabilityremote"
      }
     },
     {
@@ -178,7 +188,8 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within the hour",
-      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
+      "runbook": "holdfast runbook diskfillsnow"
      }
     },
     {
@@ -191,7 +202,8 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} has {{ $value | humanizePercentage }} left",
-      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
+      "runbook": "holdfast runbook disknearlyfull"
      }
     },
     {
@@ -204,7 +216,8 @@
      },
      "annotations": {
       "what": "the disk at {{ $labels.mountpoint }} of {{ $labels.host }} will be full within three days",
-      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail"
+      "remedy": "find what is growing: du -xh --max-depth=3 / | sort -h | tail",
+      "runbook": "holdfast runbook diskfillssoon"
      }
     },
     {
@@ -217,7 +230,8 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} has {{ $value | humanizePercentage }} of its memory left",
-      "remedy": "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head"
+      "remedy": "find what uses it, before the kernel kills a process: ps aux --sort=-rss | head",
+      "runbook": "holdfast runbook memoryalmostfull"
      }
     }
    ]
@@ -235,7 +249,8 @@
      },
      "annotations": {
       "what": "{{ $labels.job }} has no leader: nobody can write",
-      "remedy": "holdfast status shows why no member is promoted"
+      "remedy": "holdfast status shows why no member is promoted",
+      "runbook": "holdfast runbook databasewithoutleader"
      }
     },
     {
@@ -248,7 +263,8 @@
      },
      "annotations": {
       "what": "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
-      "remedy": "bring back a host with a replica; holdfast status shows why it is not replicating"
+      "remedy": "bring back a host with a replica; holdfast status shows why it is not replicating",
+      "runbook": "holdfast runbook databasewithoutstandby"
      }
     }
    ]
@@ -285,7 +301,8 @@
      },
      "annotations": {
       "what": "{{ $labels.host }} cannot send alerts by {{ $labels.integration }}",
-      "remedy": "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test"
+      "remedy": "on that host: journalctl -u prometheus-alertmanager; then test with: holdfast alert test",
+      "runbook": "holdfast runbook alertsnotdelivered"
      }
     }
    ]

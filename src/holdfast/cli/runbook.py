@@ -1,0 +1,38 @@
+"""The verb that says what to do about a symptom, an alert or a warning."""
+
+from difflib import get_close_matches
+from typing import Annotated
+
+import typer
+
+from holdfast.model.errors import UsageError
+from holdfast.views.runbook import anchor, runbook_page, section_text, sections
+
+START = ("first-steps", "what-not-to-do")
+
+
+def runbook(
+    topic: Annotated[
+        list[str] | None, typer.Argument(help="An alert, the code of a warning, or words from a heading.")
+    ] = None,
+    html: Annotated[bool, typer.Option("--html", help="Print the whole runbook as one web page.")] = False,
+) -> None:
+    """Print what to do about a symptom, an alert or a warning. Without a topic, it prints the first steps.
+
+    These are the troubleshooting pages of the documentation. It needs no cluster file and no network.
+    """
+    if html and topic:
+        raise UsageError("--html prints the whole runbook: leave out the topic")
+    names = _matching(" ".join(topic)) if topic else START
+    typer.echo(runbook_page() if html else "\n".join(map(section_text, names)), nl=False)
+
+
+def _matching(topic: str) -> tuple[str, ...]:
+    """Return the section of that name, or else all that have its words in their heading. Raises UsageError."""
+    wanted = anchor(topic)
+    if wanted in sections():
+        return (wanted,)
+    if found := tuple(name for name in sections() if all(word in name for word in wanted.split("-"))):
+        return found
+    similar = "".join(f"did you mean {each}? " for each in get_close_matches(wanted, sections(), 1, cutoff=0.8))
+    raise UsageError(f"the runbook has no section on {topic!r}: {similar}holdfast runbook lists the symptoms")
