@@ -114,6 +114,18 @@ def test_what_a_member_says_is_one_line_of_metrics() -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("text", "is_missed"),
+    [
+        (TEXT, True),
+        (TEXT.replace("database: {}", "database: {hosts: [c]}"), False),
+        (TEXT + "promises: {durability: performance, rpo: 5s}\n", False),
+    ],
+)
+def test_a_synchronous_replica_is_missed_only_if_the_design_has_one(text: str, is_missed: bool) -> None:
+    assert ("DatabaseWithoutStandby" in str(settings(design(text), "a", "rules.yml"))) == is_missed
+
+
 def test_every_alert_says_what_to_do() -> None:
     groups = settings(home("prometheus"), "a", "rules.yml")["groups"]
     alerts = [rule for group in groups for rule in group["rules"] if "alert" in rule]

@@ -1,24 +1,30 @@
 """What Patroni's metrics say when a database is in danger."""
 
-from holdfast.model.alert import Alert
+from holdfast.model.alert import Alert, at_two_sites
+from holdfast.model.spec import Durability, Layer, Spec
 
 # After a start of its own Prometheus believes for five minutes what a member said before that died meanwhile.
 _ALIVE = "* on (job, host) up"
-ALERTS = (
-    Alert(
-        "DatabaseWithoutLeader",
-        f"max by (job) (patroni_primary {_ALIVE}) == 0",
-        "{{ $labels.job }} has no leader: nobody can write",
-        "holdfast status shows why no member is promoted",
-        for_s=20,
-        urgent=True,
-    ),
-    Alert(
-        "DatabaseWithoutStandby",
-        f"sum by (job) ((patroni_sync_standby + patroni_quorum_standby) {_ALIVE}) == 0",
-        "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
-        "bring back a host with a replica; holdfast status shows why it is not replicating",
-        for_s=120,
-        urgent=True,
-    ),
+WITHOUT_LEADER = Alert(
+    "DatabaseWithoutLeader",
+    f"max by (job) (patroni_primary {_ALIVE}) == 0",
+    "{{ $labels.job }} has no leader: nobody can write",
+    "holdfast status shows why no member is promoted",
+    for_s=20,
+    urgent=True,
 )
+WITHOUT_STANDBY = Alert(
+    "DatabaseWithoutStandby",
+    f"sum by (job) ((patroni_sync_standby + patroni_quorum_standby) {_ALIVE}) == 0",
+    "no replica of {{ $labels.job }} is synchronous: losing one more server could lose commits",
+    "bring back a host with a replica; holdfast status shows why it is not replicating",
+    for_s=120,
+    urgent=True,
+)
+
+
+def alerts(spec: Spec, layer: Layer) -> tuple[Alert, ...]:
+    """Return a database's alerts. One that is designed without a synchronous replica does not miss it."""
+    is_synchronous = len(layer.hosts) > 1 and spec.promises.durability is not Durability.PERFORMANCE
+    own = (WITHOUT_LEADER, WITHOUT_STANDBY) if is_synchronous else (WITHOUT_LEADER,)
+    return at_two_sites(own) if spec.sites else own

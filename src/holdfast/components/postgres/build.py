@@ -4,6 +4,7 @@ import json
 from base64 import b64encode
 from typing import Any
 
+from holdfast.components.postgres.alerts import alerts
 from holdfast.components.postgres.certificates import certificates
 from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic, max_connections
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
@@ -59,7 +60,7 @@ def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
     """A member offers ``sql``, needs the ``dcs``, and talks to its peers over replication and Patroni's API."""
     names, options = names_of(spec, layer), PostgresOptions.of(layer)
     return Declaration(
-        offers=offers(names, options, several=len(spec.of_kind(layer.kind)) > 1, sites=bool(spec.sites)),
+        offers=offers(names, options, alerts(spec, layer), several=len(spec.of_kind(layer.kind)) > 1),
         # First: a server does not start with an archive_command that is not there.
         needs=(Need("dcs"), Need("archive", scope="here", optional=True, flow=False)),
         peers=(

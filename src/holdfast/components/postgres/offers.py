@@ -2,13 +2,12 @@
 
 from collections.abc import Mapping
 
-from holdfast.components.postgres.alerts import ALERTS
 from holdfast.components.postgres.defaults import FORMAT, for_staging, max_connections
 from holdfast.components.postgres.dialect import DIALECT
 from holdfast.components.postgres.dump_loading import DUMPS, dump_command
 from holdfast.components.postgres.names import ACCOUNT, COPY, NAMESPACE, Names, stand_in
 from holdfast.components.postgres.spec import PostgresOptions
-from holdfast.model.alert import at_two_sites
+from holdfast.model.alert import Alert
 from holdfast.model.component import Offer
 from holdfast.model.monitoring import MetricsTerms
 from holdfast.model.sql import FailoverTerms, HttpCheck, Migrations, SqlLogin, SqlTerms, WalTerms
@@ -16,10 +15,12 @@ from holdfast.model.templates import program, render
 from holdfast.model.terms import Terms
 
 
-def offers(names: Names, options: PostgresOptions, *, several: bool, sites: bool) -> tuple[Offer[Terms], ...]:
-    """Return all that a member offers. ``several``: the file has more than one database; ``sites``: two sites."""
+def offers(
+    names: Names, options: PostgresOptions, alerts: tuple[Alert, ...], *, several: bool
+) -> tuple[Offer[Terms], ...]:
+    """Return all that a member offers. ``several``: the file has more than one database."""
     terms = (_sql(names, options), _wal(names), _failover(names, several=several))
-    metrics = MetricsTerms(at_two_sites(ALERTS) if sites else ALERTS, to_all=True)
+    metrics = MetricsTerms(alerts, to_all=True)
     return (*(Offer(each, names.port) for each in terms), Offer(metrics, names.api_port))
 
 
