@@ -263,7 +263,7 @@ def test_an_answer_that_is_none_is_refused() -> None:
 def test_words_of_a_server_stay_words() -> None:
     evil = "<script>alert(1)</script> | [x](javascript:1) ![i](http://x/) \x1b[31m"
     audit = an_audit(replace(FINDING, what=evil, evidence=evil), unknown=(Unknown("x", evil, ("a",)),))
-    for made in (audit_page(audit), page("x", audit_markdown(audit), "")):
+    for made in (audit_page(audit), page("x", audit_markdown(audit))):
         assert "<script" not in made
         assert "<a " not in made
         assert "<img" not in made

@@ -23,6 +23,7 @@ from holdfast.runner.vault import FOLDER, LAB_KEY_FILE
 from holdfast.views.description.markdown import description
 from holdfast.views.description.overview import overview_svg
 from holdfast.views.description.page import page
+from holdfast.views.description.servers import servers_svg
 from holdfast.views.description.subject import Record, Subject
 from holdfast.views.topology import spread_words
 from test_failures import design
@@ -203,7 +204,7 @@ def test_uploads_are_called_saved_only_if_the_backup_lists_them(name: str) -> No
 
 
 def test_uploads_without_a_folder_miss_the_goal_for_loss() -> None:
-    assert row(document("usual", "uploads: 15 GB"), "Data lost when.*")[1:] == ["that server's uploads", "NO"]
+    assert row(document("usual", "uploads: 15 GB"), "Data lost when.*")[1:] == ["that server's uploads", "✗ MISSED"]
 
 
 def test_only_a_backup_outside_brings_all_servers_back() -> None:
@@ -222,7 +223,7 @@ def test_reads_fail_with_the_leader(name: str, seconds: int) -> None:
 
 
 def test_a_minute_a_year_is_not_met_in_one_place() -> None:
-    assert row(document("early", "downtime: 1 minute"), "Downtime in a year")[-1] == "NO"
+    assert row(document("early", "downtime: 1 minute"), "Downtime in a year")[-1] == "✗ MISSED"
 
 
 def test_early_failover_is_called_young() -> None:
@@ -274,6 +275,7 @@ def test_a_database_elsewhere_is_not_vouched_for() -> None:
 
 def test_an_arbitrator_is_no_copy() -> None:
     assert "2 live copies" in overview_svg(subject("arbitrator"))
+    assert servers_svg(subject("arbitrator").design).count(">database<") == 2
 
 
 def test_a_standby_site_needs_a_person_and_may_lose_data() -> None:
@@ -308,7 +310,7 @@ def test_every_server_that_reaches_the_database_is_named_as_a_way_in() -> None:
 def test_the_address_of_a_lab_does_not_meet_a_goal_for_a_provider() -> None:
     text = document("lab", "{hosting: rented, outage: 10 s}")
     assert "within 3 s. Behind your provider's load balancer, allow 15 s" in text
-    assert row(text, "Outage when.*")[1:] == ["up to 15 s", "NO"]
+    assert row(text, "Outage when.*")[1:] == ["up to 15 s", "✗ MISSED"]
 
 
 def test_the_first_pages_say_what_was_guessed() -> None:
@@ -355,7 +357,7 @@ def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk)
 
 def test_words_of_the_cluster_file_stay_words() -> None:
     hostile = replace(subject("usual"), findings=(Finding("<script>alert(1)</script> [a](javascript:b)", "x", "y"),))
-    made = page("shop", description(hostile, "2026-12-25"), "<svg></svg>")
+    made = page("shop", description(hostile, "2026-12-25"))
     assert "<script" not in made
     assert "javascript:b" in made
     assert 'href="javascript' not in made
@@ -364,14 +366,15 @@ def test_words_of_the_cluster_file_stay_words() -> None:
 def test_a_page_fetches_nothing_and_has_the_picture_in_it(desk: Desk) -> None:
     assert desk.holdfast("describe", "our plan.html")[0] == Exit.OK
     made = (desk.folder / "our plan.html").read_text()
-    assert "<svg" in made
+    assert made.count("<svg") == 2
     assert not re.findall(r'(?:src|href)="(?!data:|#)', made)
 
 
 def test_a_text_has_its_picture_beside_it_and_finds_the_answers(desk: Desk) -> None:
     assert desk.holdfast("describe", "plan.md")[0] == Exit.OK
-    assert "](plan.svg)" in (desk.folder / "plan.md").read_text()
-    assert (desk.folder / "plan.svg").exists()
+    for picture in ("plan.svg", "plan-servers.svg"):
+        assert f"]({picture})" in (desk.folder / "plan.md").read_text()
+        assert (desk.folder / picture).exists()
     (desk.folder / "answers.yaml").write_text("budget: 999 EUR")
     assert "up to 999 EUR" in desk.holdfast("describe")[1]
     assert desk.holdfast("describe", "plan.pdf")[0] == Exit.USAGE

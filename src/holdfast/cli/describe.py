@@ -14,8 +14,8 @@ from holdfast.design.planning.propose import assess
 from holdfast.design.planning.saved_answers import load_answers, load_prices
 from holdfast.model.errors import UsageError
 from holdfast.views.description.markdown import description
-from holdfast.views.description.overview import overview_svg
 from holdfast.views.description.page import page
+from holdfast.views.description.pictures import pictures
 from holdfast.views.description.subject import Subject
 
 HTML, MARKDOWN = ".html", ".md"
@@ -35,15 +35,18 @@ def describe(
     if out and out.suffix not in (HTML, MARKDOWN):
         raise UsageError(f"{out}: give a name that ends in {HTML} or {MARKDOWN}")
     subject = _subject(file, answers)
-    text = description(subject, f"{datetime.now(UTC):%Y-%m-%d}", out.with_suffix(".svg").name if out else "")
+    day = f"{datetime.now(UTC):%Y-%m-%d}"
     if not out:
-        typer.echo(text, nl=False)
+        typer.echo(description(subject, day), nl=False)
         return
+    drawn = pictures(subject, out.stem)
+    text = description(subject, day, drawn)
     if out.suffix == HTML:
-        out.write_text(page(subject.spec.name, text, overview_svg(subject)), encoding="utf-8")
+        out.write_text(page(subject.spec.name, text, drawn), encoding="utf-8")
     else:
         out.write_text(text, encoding="utf-8")
-        out.with_suffix(".svg").write_text(overview_svg(subject), encoding="utf-8")
+        for each in drawn:
+            out.with_name(each.file).write_text(each.svg, encoding="utf-8")
     say(f"written: {out}")
 
 

@@ -1,5 +1,6 @@
 """The document as Markdown: two pages to decide on, then the chapters for those who run the cluster."""
 
+import re
 from collections.abc import Iterable, Iterator
 
 from holdfast import __version__
@@ -13,6 +14,7 @@ from holdfast.model.note import Topic
 from holdfast.views.description import proposal
 from holdfast.views.description.evidence import evidence
 from holdfast.views.description.move import move_plan
+from holdfast.views.description.pictures import Pictures
 from holdfast.views.description.situations import backups, failures
 from holdfast.views.description.subject import Subject
 from holdfast.views.description.summary import summary
@@ -22,27 +24,35 @@ from holdfast.views.report.markdown import bullets, folded, plain, prose, table
 from holdfast.views.text import capital, joined, listed, unique
 
 
-def description(subject: Subject, day: str, picture: str = "") -> str:
-    """Return the whole text. ``day``: its date. ``picture``: the file with the overview, "" for none."""
+def description(subject: Subject, day: str, pictures: Pictures | None = None) -> str:
+    """Return the whole text; ``day`` is its date."""
+    overview, servers = (each.markdown for each in pictures) if pictures else ("", "")
+    chapters = {title: own for title, chapter in _chapters(subject, servers).items() if any(own := list(chapter))}
     blocks = [
         f"# Design document: {plain(subject.spec.name)}",
-        f"{day} · design {subject.design.name} · written by Holdfast {__version__}",
-        *summary(subject, picture),
+        f"{day} · design {subject.design.name} · written by Holdfast {__version__} · [Contents](#contents)",
+        *summary(subject, overview),
         "---",
-        "The following chapters are for those who build, run or audit the cluster.",
+        "## Contents",
+        "The [summary](#summary) is for those who decide. The chapters are for those who build and run the cluster.",
+        "\n".join(f"{number}. [{title}](#{number}-{anchor(title)})" for number, title in enumerate(chapters, 1)),
     ]
-    chapters = {title: own for title, chapter in _chapters(subject).items() if any(own := list(chapter))}
     for number, (title, chapter) in enumerate(chapters.items(), start=1):
         blocks += [f"## {number}. {title}", *chapter]
     return folded(blocks)
 
 
-def _chapters(subject: Subject) -> dict[str, Iterable[str]]:
+def anchor(heading: str) -> str:
+    """Return the name by which a link finds a heading, as GitHub and GitLab derive it."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def _chapters(subject: Subject, picture: str) -> dict[str, Iterable[str]]:
     proposed = subject.proposal
     return {
         "Before you buy": [bullets(map(prose, proposed.advice))] if proposed else (),
         "Load": proposal.load(proposed) if proposed else (),
-        "Architecture": (bullets(map(plain, _architecture(subject))), _servers(subject.design)),
+        "Architecture": (bullets(map(plain, _architecture(subject))), picture, _servers(subject.design)),
         "Alternatives": proposal.alternatives(proposed) if proposed else (),
         "Capacity": proposal.capacity(proposed) if proposed else (),
         "Costs": proposal.costs(proposed) if proposed else (),

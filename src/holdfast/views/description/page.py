@@ -1,23 +1,41 @@
 """A description as one page that prints well and fetches nothing."""
 
+import re
+from collections.abc import Iterable
+
+from holdfast.views.description.markdown import anchor
+from holdfast.views.description.pictures import Picture
+from holdfast.views.description.summary import MISSED
 from holdfast.views.report.document import document, rendered
 
-_PRINT = """
+# What was missed is bold and has a thick border, so that it stands out in black and white too.
+_STYLE = """
 main{max-width:860px}
-main svg{width:100%;height:auto}
+.figure svg{display:block;margin:12px auto;max-width:100%;height:auto}
+.figure .overview{min-width:680px}
 h2{margin-top:34px}
 hr{margin:48px 0 16px;border:0;border-top:1px solid var(--edge)}
+blockquote{margin:12px 0;padding:6px 16px;border:2px solid var(--ink);border-left-width:8px;background:var(--tint)}
+blockquote strong{color:var(--ink)}
+blockquote ul{margin:6px 0;padding-left:20px}
+tr.broken{font-weight:700;color:var(--ink);background:var(--tint);border-left:8px solid}
+tr.broken td:last-child{white-space:nowrap}
+#contents+p+ol{columns:18em;column-gap:40px}
+#contents+p+ol li{margin:0 0 4px}
 @media print{
 body{background:none;font-size:10pt}main{padding:0}h1{font-size:20pt}h2{margin-top:18px}
 table{font-size:9pt;break-inside:avoid}hr~.wide table{break-inside:auto}
 th,td{padding:5px 8px}hr{break-after:page;margin:0;border:0}
+.figure svg{max-height:240mm;break-inside:avoid}
 }
 """
 
 
-def page(title: str, markdown: str, picture: str) -> str:
-    """Return a description in Markdown as HTML; ``picture``: SVG that stands where the text has its image."""
-    body = rendered([markdown])
-    before, _, after = body.partition("<img ")
-    whole = before + picture + after.partition(">")[2] if after else body
-    return document(title, whole, _PRINT)
+def page(title: str, markdown: str, pictures: Iterable[Picture] = ()) -> str:
+    """Return a description in Markdown as HTML, with its pictures embedded."""
+    body = rendered([markdown]).replace("<blockquote>", '<blockquote class="broken">')
+    body = re.sub("<h2>(.*)</h2>", lambda found: f'<h2 id="{anchor(found[1])}">{found[1]}</h2>', body)
+    body = re.sub(f"<tr>(?=(\n<td>.*)*\n<td>{MISSED}</td>)", '<tr class="broken">', body)
+    for each in pictures:
+        body = body.replace(rendered([each.markdown]), f'<div class="figure">{each.svg}</div>')
+    return document(title, body, _STYLE)

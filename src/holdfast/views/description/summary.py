@@ -1,7 +1,6 @@
 """The first two pages: what somebody needs in order to decide."""
 
 from collections.abc import Iterator
-from urllib.parse import quote
 
 from holdfast.design.planning.alternatives import balancer_s
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
@@ -22,14 +21,15 @@ from holdfast.views.report.markdown import bullets, plain, prose, table
 from holdfast.views.text import capital, counted, joined
 
 Goal = tuple[str, str, str, bool]
-MET, MISSED = "yes", "NO"
+MET, MISSED = "✓ met", "✗ MISSED"
 FIRE = "Protection against fire"
 
 
 def summary(subject: Subject, picture: str) -> Iterator[str]:
-    """Yield the blocks; ``picture``: the file with the overview, "" for none."""
+    """Yield the blocks; ``picture``: the block that shows the overview, "" for none."""
     proposal = subject.proposal
     yield "## Summary"
+    yield "\n>\n".join("> " + block.replace("\n", "\n> ") for block in _shortfalls(subject))
     if proposal:
         yield f"**The need.** {plain(_scenario(proposal))}"
     yield f"**The design.** {plain(' '.join(_design(subject)))}"
@@ -38,16 +38,28 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
     if proposal:
         yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
         yield bullets(prose(f"{capital(each.because)}. {each.instead}") for each in proposal.refusals)
-    if picture:
-        yield f"![From visitors to their data and its backups]({quote(picture)})"
+    yield picture
     if proposal and proposal.cluster:
         yield "## Goals"
-        yield table(("Goal", "Wanted", "This design", "Met"), _goal_rows(subject, proposal, proposal.cluster))
+        yield table(("Goal", "Wanted", "This design", "Result"), _goal_rows(subject, proposal, proposal.cluster))
     yield "## What happens if"
     yield table(("Event", "What visitors notice", "Saved data lost", "Recovery"), situations(subject))
     yield f"**Tests.** {plain(evidence_words(subject))}"
     if questions := bullets(_open_questions(subject)):
         yield from ("## Open questions", questions)
+
+
+def _shortfalls(subject: Subject) -> Iterator[str]:
+    """Yield what no reader may overlook: missed goals and failed tests."""
+    proposal = subject.proposal
+    if proposal and proposal.refusals:
+        yield "**✗ This design does not fit your needs.** The verdict below says why."
+    goals = _goal_rows(subject, proposal, proposal.cluster) if proposal and proposal.cluster else ()
+    if missed := [f"{goal}: {reached}. Wanted: {wanted}." for goal, wanted, reached, met in goals if met == MISSED]:
+        yield f"**✗ As it stands, this design misses {counted(len(missed), 'goal')}.**"
+        yield bullets(map(plain, missed))
+    if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
+        yield f"**✗ These tests have failed: {plain(joined(failed))}.**"
 
 
 def _scenario(proposal: Proposal) -> str:
@@ -98,20 +110,18 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
 
 def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
     if proposal.refusals:
-        yield "This design does not fit your needs."
+        yield "Do not build it as it is."
     if (cluster := proposal.cluster) and not proposal.refusals:
         missed = [goal for goal, *_, met in _goal_rows(subject, proposal, cluster) if met == MISSED]
         if missed == [FIRE]:
             yield "The design will meet every goal once off-site backups are set up; the price includes them."
         elif missed:
-            yield f"As it stands, the design misses {counted(len(missed), 'goal')}: {joined(missed).lower()}."
+            yield "Change the design, or accept that it misses the goals named above."
         else:
             yield "On paper, the design meets every goal."
         yield cheaper_way(proposal, cluster) or "With wages counted, no alternative meets your goals for less."
     if guesses := guessed(proposal.answers):
         yield f"This is provisional: Holdfast had to guess {joined(guesses)}."
-    if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
-        yield f"These tests have failed: {joined(failed)}."
 
 
 def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[tuple[str, str, str, str]]:

@@ -1,0 +1,118 @@
+"""The servers and their main programs: the picture of `holdfast topology`, cut down to fit a sheet of paper.
+
+That one has a column for each host, so twenty hosts are six pages wide. Here cards wrap, and equal servers share one.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from holdfast.design.design import Design
+from holdfast.model.grouping import grouped
+from holdfast.model.member import Member
+from holdfast.model.spec import Host
+from holdfast.model.storage import repositories
+from holdfast.views.picture import layer_of, offered, rows
+from holdfast.views.picture_layout import CARD_GAP, CARD_WIDTH, ZONE_HEAD, ZONE_PAD, Box
+from holdfast.views.picture_palette import HUES, css
+from holdfast.views.svg_elements import group, path, rect, short, tag, text, tip
+from holdfast.views.text import counted, listed
+
+COLUMNS = 3
+DOOR_HEIGHT = 44
+HEAD, PITCH, BOX_HEIGHT, GUTTER = 52, 28, 24, 8
+WIDTH = COLUMNS * (CARD_WIDTH + CARD_GAP) - CARD_GAP + 2 * ZONE_PAD
+
+
+class Program(NamedTuple):
+    """A box on a card: a component, and its task on that server."""
+
+    name: str
+    task: str
+
+
+class Card(NamedTuple):
+    """Servers that run the same main programs."""
+
+    programs: tuple[Program, ...]
+    hosts: Sequence[Host]
+
+
+def servers_svg(design: Design) -> str:
+    """Return the picture as SVG, with a frame for each site."""
+    parts, bottom = [tip("The servers and their main programs"), tag("style", css())], -float(CARD_GAP)
+    sites = zip(("Main site", "Standby site"), design.spec.sites, strict=False)
+    frames = {f"{role} {site.name}": design.at(site.name) for role, site in sites} or {"The cluster": design}
+    order = sorted(rows(design), key=lambda name: not design.components[name].vital)
+    for title, site in frames.items():
+        drawn, bottom = _site(site, order, title, bottom + CARD_GAP)
+        parts.append(drawn)
+    size = {"width": f"{WIDTH}", "viewBox": f"0 0 {WIDTH} {bottom:g}"}
+    return (
+        tag("svg", "\n".join(parts), xmlns="http://www.w3.org/2000/svg", class_="holdfast", role="img", **size) + "\n"
+    )
+
+
+def _site(design: Design, order: Sequence[str], title: str, top: float) -> tuple[str, float]:
+    """Return the frame of a site with its cards, and the y at which it ends."""
+    cards, parts, y = _cards(design, order), list(_door(design, top)), top + DOOR_HEIGHT + ZONE_HEAD
+    top += DOOR_HEIGHT
+    for first in range(0, len(cards), COLUMNS):
+        band = cards[first : first + COLUMNS]
+        height = HEAD + max(len(card.programs) for card in band) * PITCH + GUTTER
+        left = (WIDTH + CARD_GAP - len(band) * (CARD_WIDTH + CARD_GAP)) / 2
+        for column, card in enumerate(band):
+            box = Box(left + column * (CARD_WIDTH + CARD_GAP), y, CARD_WIDTH, height)
+            parts.append(group(*_card(card, box, order), title=", ".join(host.name for host in card.hosts)))
+        y += height + ZONE_PAD
+    heading = text(ZONE_PAD, top + 22, f"{title}: {counted(len(design.spec.hosts), 'server')}", "name")
+    return group(rect(Box(0, top, WIDTH, y - top), "zone", 12), heading, *parts), y
+
+
+def _door(design: Design, top: float) -> Iterator[str]:
+    if not design.spec.of_kind("edge"):
+        return
+    entry, box = design.spec.entry, Box(WIDTH / 2 - 170, top, 340, 26)
+    way = f"floating address {entry.vip}" if entry.vip else "your load balancer" if entry.balanced else ""
+    yield rect(box, "door", 13)
+    yield text(box.middle, top + 17.5, f"Visitors, via {way}" if way else "Visitors", "pill-name", "middle")
+    yield path(f"M{box.middle - 1:g} {box.bottom:g}v9h-4l5 8l5-8h-4v-9z", "arrow")
+
+
+def _cards(design: Design, order: Sequence[str]) -> list[Card]:
+    members = (member for name in order for member in design.of(name))
+    main = grouped((it.host, Program(it.component, task)) for it in members if (task := _task(design, it)))
+    each = [(tuple(main.get(host.name, ())), host) for host in design.spec.hosts]
+    if len(each) <= COLUMNS:
+        return [Card(programs, [host]) for programs, host in each]
+    return [Card(programs, hosts) for programs, hosts in grouped(each).items()]
+
+
+def _task(design: Design, member: Member) -> str:
+    """Return in a word what a member is there for; "" for the agents that only collect or forward."""
+    component, kind = design.components[member.component], layer_of(design, member.component)
+    offers = {offer.kind for offer in design.declarations[member].offers}
+    if component.kind == "backup":
+        places = (each for layer in design.spec.of_kind(kind) for each in repositories(design.spec, layer))
+        return kind if any(each.host == member.host for each in places) else ""
+    if kind == "files" and not any(member.host in layer.hosts for layer in design.spec.of_kind(kind)):
+        return ""
+    if not component.vital:
+        return component.kind if offers == set(offered(design, member.component)) else ""
+    if kind == "dcs" or (kind in ("database", "cache") and offers.isdisjoint({"sql", "cache", "cache-shard"})):
+        return "quorum"
+    return kind or "balancer"
+
+
+def _card(card: Card, box: Box, order: Sequence[str]) -> Iterator[str]:
+    first, *others = card.hosts
+    name = counted(len(card.hosts), "server") if others else first.name
+    below = listed([host.name for host in card.hosts], 3) if others else first.address
+    yield rect(box, "card", 12)
+    yield text(box.x + 12, box.y + 24, short(name, 17), "host")
+    yield text(box.x + 12, box.y + 42, short(below, 27), "address")
+    for row, program in enumerate(card.programs):
+        own = Box(box.x + GUTTER, box.y + HEAD + row * PITCH, box.width - 2 * GUTTER, BOX_HEIGHT)
+        yield rect(own, "box", 6)
+        yield rect(Box(own.x + 4, own.y + 5, 4, own.height - 10), f"stripe h{order.index(program.name) % HUES}", 2)
+        yield text(own.x + 14, own.y + 16.5, short(program.name, 13), "name")
+        yield text(own.right - 6, own.y + 16.5, program.task, "detail", "end")

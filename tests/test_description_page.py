@@ -1,0 +1,40 @@
+"""How the design document reads: its contents, its pictures, and words that fit the size of the cluster."""
+
+import re
+
+import pytest
+
+from holdfast.views.description.markdown import description
+from holdfast.views.description.page import page
+from holdfast.views.description.servers import servers_svg
+from test_description import FILES, document, subject
+
+pytestmark = pytest.mark.slow
+
+
+def test_the_contents_link_to_every_chapter() -> None:
+    made = page("shop", description(subject("usual", "peak: 2"), "2026-12-25"))
+    chapters = re.findall(r'<h2 id="(\d[^"]*)"', made)
+    assert re.findall('href="#([^"]*)"', made) == ["contents", "summary", *chapters]
+    assert any(each.endswith("-moving-from-todays-system") for each in chapters)
+
+
+def test_missed_goals_come_first_and_only_they_are_marked() -> None:
+    text = description(subject("usual", "{outage: 1 s, uploads: none}"), "2026-12-25")
+    assert "> **✗ As it stands, this design misses 2 goals.**" in text.partition("**The need")[0]
+    marked = re.findall('<tr class="broken">\n<td>(.*)</td>', page("shop", text))
+    assert marked == ["Outage when a server fails", "Protection against fire"]
+    assert "✗" not in document("offsite", "uploads: none")
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_the_picture_has_every_server_once(name: str) -> None:
+    made = subject(name).design
+    cards = re.findall("<g><title>(.*?)</title>", servers_svg(made))
+    assert sorted(", ".join(cards).split(", ")) == sorted(host.name for host in made.spec.hosts)
+
+
+def test_the_picture_joins_equal_servers_and_leaves_agents_out() -> None:
+    assert ">2 servers<" in servers_svg(subject("tiers").design)
+    usual = servers_svg(subject("usual").design)
+    assert [usual.count(f">{layer}<") for layer in ("database", "metrics", "logs", "backup")] == [3, 2, 2, 2]
