@@ -15,7 +15,7 @@ from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
 from holdfast.design.planning.questions import read_answers
-from holdfast.design.site_findings import site_findings
+from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
 from holdfast.runner.runs import RESULTS, recorded
@@ -156,7 +156,8 @@ def test_the_first_pages_say_what_the_model_says_of_two_servers(name: str) -> No
 def test_the_chapter_has_every_single_failure_with_its_time(name: str) -> None:
     chapter = document(name).partition(". Failures\n")[2].partition("\n## ")[0]
     told = {failure: claimed_s(cells[1]) for cells in rows(chapter, ".*") for failure in cells[0].split(", ")}
-    assert modelled(name, "(?!.* and ).*").items() <= told.items()
+    model = modelled(name, "(?!.* and ).* on all hosts" if name == "one server" else "(?!.* and ).*")
+    assert {(key.removesuffix(" on all hosts"), s) for key, s in model.items()} <= told.items()
 
 
 @pytest.mark.parametrize("name", FILES)
@@ -209,7 +210,7 @@ def test_uploads_without_a_folder_miss_the_goal_for_loss() -> None:
 
 def test_only_a_backup_outside_brings_all_servers_back() -> None:
     assert rows(document("usual"), "All servers are lost") == []
-    assert row(document("usual"), "A fire.*")[1] == "Everything on the servers"
+    assert row(document("usual"), "A fire.*")[1] == "Everything"
     assert "holdfast replace a b c" in row(document("offsite"), "All servers are lost")[0]
     assert row(document("galera"), "A fire.*")[1] == "The database's last minute and the last hour of uploads"
     assert "the cluster file, the recovery key, and access to" in " ".join(document("galera").split())
@@ -290,9 +291,9 @@ def test_what_others_must_do_in_a_failover_is_named() -> None:
     assert "Which load balancer?" not in text
 
 
-def test_all_that_check_says_about_sites_is_in_the_document() -> None:
+def test_the_weaknesses_of_two_sites_are_in_the_document() -> None:
     text = document("sites with files", "staff: an agency")
-    assert all(each.what in text for each in site_findings(subject("sites with files").design))
+    assert all(each.what[1:] in text for each in site_weaknesses(subject("sites with files").design.spec))
     assert re.search("uploads.*sessions.*1 hour", " ".join(row(text, "The main site is cut off.*")))
     assert "limited by the standby server" in text
     assert "More servers help" not in text

@@ -4,10 +4,13 @@ import re
 
 import pytest
 
+from holdfast.cli.measurements import move_of
 from holdfast.views.description.markdown import description
 from holdfast.views.description.page import page
 from holdfast.views.description.servers import servers_svg
-from test_description import FILES, document, subject
+from holdfast.views.description.subject import Subject
+from test_description import FILES, WITH_FILES, document, file_of, row, subject
+from test_failures import design
 
 pytestmark = pytest.mark.slow
 
@@ -38,3 +41,26 @@ def test_the_picture_joins_equal_servers_and_leaves_agents_out() -> None:
     assert ">2 servers<" in servers_svg(subject("tiers").design)
     usual = servers_svg(subject("usual").design)
     assert [usual.count(f">{layer}<") for layer in ("database", "metrics", "logs", "backup")] == [3, 2, 2, 2]
+
+
+def test_one_server_is_not_described_as_several() -> None:
+    text = document("one server")
+    assert not re.search("(?i)all servers|all hosts|several servers|a server down|less busy|only replication", text)
+    assert "less busy" in document("usual")
+
+
+def test_the_standby_site_helps_when_two_servers_fail() -> None:
+    assert ["standby" in row(document(name), "Any two servers.*")[-1] for name in ("sites", "usual")] == [True, False]
+
+
+def test_ports_are_an_assumption_and_no_risk() -> None:
+    risks, assumptions = document("sites").partition(". Risks\n")[2].split("\n## ")[:2]
+    assert ("5432/tcp" in risks, "5432/tcp" in assumptions) == (False, True)
+
+
+def test_several_applications_are_told_apart_and_not_repeated() -> None:
+    apps = {name: f"kind: app, {WITH_FILES}, domains: [{name}.example.org]" for name in ("blog", "shop")}
+    made = design(file_of(app=None, uploads="kind: files", **apps))
+    text = description(Subject(made, moves={name: move_of(name, (), None) for name in apps}), "2026-12-25")
+    assert row(text, "blog, shop") == ["That application is unreachable until it is repaired"]
+    assert text.count("The way back") == text.count("- Uploaded files") == text.count("--plan --app shop") == 1

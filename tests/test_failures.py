@@ -15,7 +15,7 @@ layers:
   database: {}
   cache: {}
 """
-NO_LEADER = "nothing new is saved: too few are left to agree on a leader"
+NO_LEADER = "the database has no quorum"
 
 
 def design(text: str = TEXT) -> Design:
@@ -33,16 +33,16 @@ def costs(made: Design) -> dict[str, dict[str, str]]:
 
 def test_one_dead_host_of_three_costs_seconds() -> None:
     assert costs(design())["b"] == {
-        "keepalived": "no visitor gets in 1",
-        "postgres": "nothing new is saved 3",
-        "valkey": "the cache takes nothing new 3",
+        "keepalived": "the floating address moves 1",
+        "postgres": "the database fails over 3",
+        "valkey": "the cache fails over 3",
     }
 
 
 def test_two_dead_hosts_of_three_stop_writes_until_one_is_back() -> None:
     found = costs(design())["a and b"]
     assert found["postgres"] == f"{NO_LEADER} inf"
-    assert found["keepalived"] == "no visitor gets in 1"
+    assert found["keepalived"] == "the floating address moves 1"
     assert "app" not in found
 
 

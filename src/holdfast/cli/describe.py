@@ -28,7 +28,7 @@ def describe(
     ] = None,
     file: FileOption = CLUSTER_FILE,
 ) -> None:
-    """Write the design document: a two-page summary for decision makers, then details for operators.
+    """Write the design document: a summary for decision makers, then details for operators.
 
     It is derived from the cluster file, your answers and the latest test results. Write it again after each change.
     """

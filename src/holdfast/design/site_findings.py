@@ -1,6 +1,7 @@
 """What `holdfast check` says about two sites."""
 
 from collections.abc import Iterator
+from itertools import permutations
 
 from holdfast.design.design import Design
 from holdfast.model.spec import Finding, Spec
@@ -13,24 +14,28 @@ def site_findings(design: Design) -> Iterator[Finding]:
     if not spec.sites:
         return
     first, second = (each.name for each in spec.sites)
-    for name, other in ((first, second), (second, first)):
-        yield from _without_backups(spec.at(name), name, other)
-        yield from _fragile(spec.at(name), name)
-    if spec.of_kind("edge") and not spec.entry.announce:
-        what = "when a site is lost, customers keep going to its address until you redirect them"
-        yield Finding(what, "sites", "set announce in the edge layer")
+    yield from site_weaknesses(spec)
     yield from _losses(spec, first, second)
-    ports = ", ".join(f"{port}/{protocol}" for port, protocol in _ports_between(design))
     remedy = (
         "allow it between all public addresses" if spec.wireguard else "allow these in both directions, without NAT"
     )
-    yield Finding(f"they connect to each other at {ports}", "sites", remedy, "info")
+    yield Finding(f"they connect to each other at {ports_between(design)}", "sites", remedy, "info")
+
+
+def site_weaknesses(spec: Spec) -> Iterator[Finding]:
+    """Yield what could be better about two sites; nothing without them."""
+    for name, other in permutations((each.name for each in spec.sites), 2):
+        yield from _without_backups(spec.at(name), name, other)
+        yield from _fragile(spec.at(name), name)
+    if spec.sites and spec.of_kind("edge") and not spec.entry.announce:
+        what = "when a site is lost, customers keep going to its address until you redirect them"
+        yield Finding(what, "sites", "set announce in the edge layer")
 
 
 def _without_backups(site: Spec, name: str, other: str) -> Iterator[Finding]:
     places = (each for layer in site.of_kind("backup") for each in repositories(site, layer))
     if site.of_kind("database") and not any(each.elsewhere or site.host(each.host).site == name for each in places):
-        what = f"without backups of its own it cannot replace {other}: a dropped table is gone at both sites at once"
+        what = f"without backups of its own, {name} cannot replace {other}: a dropped table is gone at both sites"
         yield Finding(what, f"site {name}", f"add a backup layer with a host at {name}")
 
 
@@ -64,7 +69,9 @@ def _losses(spec: Spec, first: str, second: str) -> Iterator[Finding]:
     )
 
 
-def _ports_between(design: Design) -> list[tuple[int, str]]:
+def ports_between(design: Design) -> str:
+    """Return the ports at which two sites connect to each other, in words."""
     sites = {host.name: host.site for host in design.spec.hosts}
     crossing = (each for each in design.flows if each.source and sites[each.source] != sites[each.target])
-    return sorted({(each.port, each.protocol) for each in crossing if each.outside or not design.spec.wireguard})
+    ports = {(each.port, each.protocol) for each in crossing if each.outside or not design.spec.wireguard}
+    return ", ".join(f"{port}/{protocol}" for port, protocol in sorted(ports))

@@ -69,9 +69,9 @@ def alike(costs: Iterable[Cost]) -> Mapping[tuple[tuple[str, Outage], ...], str]
 
 def outage_words(outage: Outage) -> str:
     """Return what does not work, for how long, and what may be lost."""
-    how_long = "until it is back" if outage.lasts else f"for {outage.seconds:g} s"
+    how_long = "until repaired" if outage.lasts else f"up to {outage.seconds:g} s"
     lost = f"; {outage.lost} may be lost" if outage.lost else ""
-    return f"{outage.what}, {how_long}{lost}"
+    return f"{outage.what} ({how_long}){lost}"
 
 
 def noticed_words(cost: Cost) -> str:

@@ -72,7 +72,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: without a majority they agree on nothing."""
     if len(loss.left) > len(context.peers) // 2:
         return NONE
-    return Outage(LASTING, f"no failover of {_led(context.spec)}", impact=Impact.NOBODY)
+    return Outage(LASTING, f"{_led(context.spec)} cannot fail over", impact=Impact.NOBODY)
 
 
 def _led(spec: Spec) -> str:

@@ -107,7 +107,5 @@ def outage(context: Context, loss: Loss) -> Outage:
     if len(loss.left) == len(context.peers):
         return NONE
     if 2 * len(loss.left) <= len(context.peers):
-        return Outage(
-            LASTING, "nothing can be read or saved: too few servers of the database are left", impact=Impact.DATABASE
-        )
-    return Outage(FAILOVER_S, "nothing new is saved", impact=Impact.DATABASE)
+        return Outage(LASTING, "the database has no quorum", impact=Impact.DATABASE)
+    return Outage(FAILOVER_S, "the database fails over", impact=Impact.DATABASE)

@@ -68,7 +68,11 @@ def outage(context: Context, loss: Loss) -> Outage:
     left = loss.left & set(context.layer.hosts)
     if 2 * len(left) <= len(context.layer.hosts):
         return Outage(LASTING, "uploaded files can neither be read nor written", impact=Impact.UPLOADS)
-    return Outage(SILENCE_S, "uploads wait", impact=Impact.UPLOADS) if len(left) < len(context.layer.hosts) else NONE
+    return (
+        Outage(SILENCE_S, "access to shared files pauses", impact=Impact.UPLOADS)
+        if len(left) < len(context.layer.hosts)
+        else NONE
+    )
 
 
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
@@ -79,5 +83,5 @@ def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     )
     alone = f"GlusterFS keeps the folder {layer.name} on one server. Servers that are added later get a copy."
     yield Note(Topic.ARCHITECTURE, copied if layer.hosts[1:] else alone)
-    if spec.of_kind("backup"):
+    if spec.of_kind("backup") and spec.hosts[1:]:
         yield Note(Topic.BACKUPS, "Shared folders are not backed up while the application's first server is down.")

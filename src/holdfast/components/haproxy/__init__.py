@@ -1,6 +1,6 @@
 """HAProxy: leads visitors to an application that is well, and applications to the leader of their data."""
 
-from holdfast.components.haproxy.build import build, check, declare, place
+from holdfast.components.haproxy.build import build, check, declare, notes, place
 from holdfast.components.haproxy.faults import MILESTONES
 from holdfast.components.haproxy.probes import probes
 from holdfast.components.haproxy.symptoms import SYMPTOMS
@@ -17,7 +17,7 @@ component = Component(
     probes=probes,
     drain=drain,
     drain_host=drain_host,
-    rules=Rules(check=check, outage=while_one_is_left("no request reaches an application")),
+    rules=Rules(check=check, notes=notes, outage=while_one_is_left("no request reaches an application")),
     drills=Drills(milestones=MILESTONES),
     diagnostics=Diagnostics(symptoms=SYMPTOMS),
 )

@@ -60,7 +60,9 @@ def move_s(spec: Spec) -> float:
 
 def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: the address moves."""
-    return Outage(move_s(context.spec) if loss.left and not loss.missing else LASTING, "no visitor gets in")
+    if loss.left and not loss.missing:
+        return Outage(move_s(context.spec), "the floating address moves")
+    return Outage(LASTING, "no server holds the floating address")
 
 
 def check(spec: Spec, _layer: Layer) -> tuple[Problem, ...]:

@@ -166,7 +166,7 @@ def outage(context: Context, loss: Loss) -> Outage:
     return Outage(LASTING, "nothing redirects its visitors to another server", impact=Impact.SOME_VISITORS)
 
 
-def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
+def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document how visitors find a working server, and who vouches for the certificate."""
     options = NginxOptions.of(layer)
     if options.vip:
@@ -182,9 +182,11 @@ def notes(_spec: Spec, layer: Layer) -> Iterator[Note]:
             f"The load balancer does not fail, and it drops a dead server within {BALANCER_S:g} s. Set its health "
             "check accordingly: Holdfast neither configures nor tests it.",
         )
+    elif len(spec.hosts) == 1:
+        way = "Visitors use the server's own address."
     else:
         way = "There is no floating address and no load balancer, so nothing steers visitors away from a dead server."
-    yield Note(Topic.ARCHITECTURE, f"The edge is nginx. {way}")
+    yield Note(Topic.ARCHITECTURE, f"The edge, nginx, handles HTTPS. {way}")
     if options.acme:
         yield Note(Topic.SECURITY, "The certificate for HTTPS renews itself (ACME).")
     elif options.certificate:

@@ -201,16 +201,16 @@ def outage(context: Context, loss: Loss) -> Outage:
     """Return what the death of members costs: Patroni's rules for who may lead, and what a commit waits for."""
     spec, options, dead = context.spec, PostgresOptions.of(context.layer), len(context.peers) - len(loss.left)
     if not loss.left:
-        return _outage(LASTING, "nothing can be read or saved")
+        return _outage(LASTING, "the database is down")
     if "dcs" in loss.missing:
         # While every other member confirms it, the leader goes on without the dcs.
-        return _outage(LASTING, "nothing new is saved: too few are left to agree on a leader") if dead else NONE
+        return _outage(LASTING, "the database has no quorum") if dead else NONE
     if spec.promises.durability is not Durability.PERFORMANCE and dead > options.sync_replicas:
-        return _outage(LASTING, "nothing new is saved: the dead servers may hold the newest changes")
+        return _outage(LASTING, "no replica is promoted, because it may lack the latest commits")
     if spec.promises.durability is Durability.PROTECTION and len(loss.left) <= options.sync_replicas:
-        return _outage(LASTING, "nothing new is saved: a commit waits for a replica")
+        return _outage(LASTING, "commits wait for a replica")
     lost = "the last commits" if spec.promises.durability is Durability.PERFORMANCE else ""
-    return _outage(failover_s(spec, context.layer), "nothing new is saved", lost)
+    return _outage(failover_s(spec, context.layer), "the database fails over", lost)
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:

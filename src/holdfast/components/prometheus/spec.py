@@ -125,8 +125,8 @@ def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document where metrics are kept, and how alerts go out."""
     options = MetricsOptions.of(layer)
-    where = " and ".join(servers(spec, layer))
-    yield Note(Topic.MONITORING, f"Metrics of all servers are kept on {where} for up to {options.keep[:-1]} days.")
+    where = " and server ".join(servers(spec, layer))
+    yield Note(Topic.MONITORING, f"Metrics are kept on server {where} for up to {options.keep[:-1]} days.")
     if ways := [way for way in Receiver.model_fields if any(getattr(each, way) for each in options.alerts)]:
         yield Note(Topic.MONITORING, f"Alerts go out by {' and '.join(ways)}.")
     if options.heartbeat:

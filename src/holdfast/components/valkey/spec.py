@@ -131,14 +131,14 @@ def outage(context: Context, loss: Loss) -> Outage:
     spec, layer = context.spec, context.layer
     data = loss.left & set(layer.hosts)
     if not data:
-        return _outage(LASTING, "the cache is away", "all that it held")
+        return _outage(LASTING, "the cache is down", "all its entries")
     if len(data) == len(layer.hosts) == 1:
         return NONE
     if len(loss.left & set(sentinel_hosts(spec, layer))) < quorum(spec, layer):
-        return _outage(LASTING, "the cache takes nothing new: too few are left to agree", "what it noted last")
+        return _outage(LASTING, "the cache has no quorum and refuses writes", "its newest entries")
     if len(data) <= min_replicas(layer):
-        return _outage(LASTING, "the cache takes nothing new: no replica is left", "what it noted last")
-    return _outage(FAILOVER_S, "the cache takes nothing new", "what it noted last")
+        return _outage(LASTING, "the cache has no replica and refuses writes", "its newest entries")
+    return _outage(FAILOVER_S, "the cache fails over", "its newest entries")
 
 
 def notes(_spec: Spec, _layer: Layer) -> Iterator[Note]:

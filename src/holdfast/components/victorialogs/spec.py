@@ -64,10 +64,11 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
 def notes(spec: Spec, layer: Layer) -> Iterator[Note]:
     """Yield for the design document how long lines are kept, and on what condition."""
     options = LogsOptions.of(layer)
+    where = " and server ".join(servers(spec, layer))
     archive = f" A compressed archive of {options.archive[:-1]} days goes into the backups."
     yield Note(
         Topic.MONITORING,
-        f"Logs are kept on {' and '.join(servers(spec, layer))} for {options.keep[:-1]} days, or until they fill "
+        f"Logs are kept on server {where} for {options.keep[:-1]} days, or until they fill "
         f"{options.room_gb:,} GB; then the oldest day is deleted. That is room for about "
         f"{round(options.lines_a_day, -3):,} lines a day, and each request writes at least one."
         f"{archive if spec.of_kind('backup') else ''}",

@@ -133,7 +133,7 @@ def _load(subject: Subject) -> Iterator[Check]:
             measured = f"{least['per_s']:,.0f} requests a second to {name}; the limit: {least['limit']['what']}"
             verdict = Verdict.KEPT if least["per_s"] >= needed else Verdict.BROKEN
             yield Check(test, promise, measured, verdict if needed and record.run.lab is False else None, record)
-        if not latest:
+        if not latest and not (option and subject.alone):
             yield _unmeasured(subject, test, promise, f"load{option}")
 
 

@@ -1,4 +1,4 @@
-"""The document as Markdown: two pages to decide on, then the chapters for those who run the cluster."""
+"""The document as Markdown: a summary to decide on, then the chapters for those who run the cluster."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -8,12 +8,12 @@ from holdfast.design.design import Design
 from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
 from holdfast.design.planning.questions import QUESTIONS
 from holdfast.design.planning.units import amount
-from holdfast.design.site_findings import site_findings
+from holdfast.design.site_findings import ports_between, site_weaknesses
 from holdfast.model.grouping import grouped
 from holdfast.model.note import Topic
 from holdfast.views.description import proposal
 from holdfast.views.description.evidence import evidence
-from holdfast.views.description.move import move_plan
+from holdfast.views.description.move import move_outage_words, move_plan
 from holdfast.views.description.pictures import Pictures
 from holdfast.views.description.situations import backups, failures
 from holdfast.views.description.subject import Subject
@@ -52,7 +52,7 @@ def _chapters(subject: Subject, picture: str) -> dict[str, Iterable[str]]:
     return {
         "Before you buy": [bullets(map(prose, proposed.advice))] if proposed else (),
         "Load": proposal.load(proposed) if proposed else (),
-        "Architecture": (bullets(map(plain, _architecture(subject))), picture, _servers(subject.design)),
+        "Architecture": (bullets(map(prose, _architecture(subject))), picture, _servers(subject.design)),
         "Alternatives": proposal.alternatives(proposed) if proposed else (),
         "Capacity": proposal.capacity(proposed) if proposed else (),
         "Costs": proposal.costs(proposed) if proposed else (),
@@ -63,7 +63,7 @@ def _chapters(subject: Subject, picture: str) -> dict[str, Iterable[str]]:
         "Monitoring": [bullets(_monitoring(subject))],
         "Calendar": [table(("When", "What", "Who"), calendar(subject))],
         "Moving from today's system": _moves(subject),
-        "Risks": [bullets(map(plain, unique(_risks(subject))))],
+        "Risks": _risks(subject),
         "Assumptions": _assumptions(subject),
         "When something is wrong": [table(("What you see", "What to do"), symptoms(subject))],
         "Appendix: programs": (_parts(subject.design), "`holdfast topology` draws them."),
@@ -73,10 +73,20 @@ def _chapters(subject: Subject, picture: str) -> dict[str, Iterable[str]]:
 
 def _architecture(subject: Subject) -> Iterator[str]:
     yield (
-        "The servers run Debian 13 and its packages. There is no orchestrator such as Kubernetes to look after, and "
+        "Everything runs on Debian 13. There is no orchestrator such as Kubernetes to look after, and "
         "the cluster does not depend on an operator's computer."
     )
+    if (apps := subject.spec.of_kind("app"))[1:]:
+        yield f"The cluster serves {len(apps)} applications: {joined([each.name for each in apps])}."
     yield from subject.notes(Topic.ARCHITECTURE)
+    yield (
+        "Holdfast does not set up RAID. On physical servers, mirror the disks (RAID 1 or 10): otherwise one failed "
+        "disk takes the whole server down. RAID does not replace backups."
+    )
+    yield (
+        "`holdfast apply` rolls out configuration, and `holdfast release` deploys code. An optional "
+        "pipeline for GitHub Actions or GitLab CI tries each change in a lab first."
+    )
     if subject.spec.sites:
         main, standby = (each.name for each in subject.spec.sites)
         yield (
@@ -88,15 +98,17 @@ def _architecture(subject: Subject) -> Iterator[str]:
 
 def _servers(design: Design) -> str:
     serving = [layer for kind in ("edge", "app", "database", "cache", "files") for layer in design.spec.of_kind(kind)]
-    lines = (
+    lines = [
         (
             host.name,
             host.address,
-            ", ".join(filter(None, (host.site, host.zone if host.zone != host.name else ""))) or "not stated",
+            ", ".join(filter(None, (host.site, host.zone if host.zone != host.name else ""))),
             ", ".join(unique(layer.written for layer in serving if host.name in layer.hosts)),
         )
         for host in design.spec.hosts
-    )
+    ]
+    if not any(location for _, _, location, _ in lines):
+        return table(("Server", "Address", "Serves"), ((name, address, own) for name, address, _, own in lines))
     return table(("Server", "Address", "Location", "Serves"), lines)
 
 
@@ -110,7 +122,7 @@ def _security(subject: Subject) -> Iterator[str]:
         yield f"Traffic for {joined(encrypted)} is encrypted."
     if spec.wireguard:
         yield "All traffic between the servers goes through an encrypted tunnel (WireGuard)."
-    else:
+    elif not subject.alone:
         yield "Traffic from the edge to the application is not encrypted, so the servers' network must be private."
     yield from map(plain, subject.notes(Topic.SECURITY))
     yield "Holdfast does not encrypt disks. If you need encryption at rest, set it up when you install the servers."
@@ -142,37 +154,63 @@ def _monitoring(subject: Subject) -> Iterator[str]:
 def _moves(subject: Subject) -> Iterator[str]:
     if subject.proposal and (database := subject.proposal.answers.database).instead:
         yield f"Holdfast cannot import {database}. Converting it is a project of its own, and not part of this plan."
-    for name, move in subject.moves.items():
-        if len(subject.moves) > 1:
-            yield f"### {plain(name)}"
-        yield from move_plan(subject.main, name, move)
+    outages = {name: move_outage_words(subject.main, name, move) for name, move in subject.moves.items()}
+    if not outages:
+        return
+    first, *others = sorted(outages, key=lambda name: not outages[name])
+    if others:
+        yield f"Move one application at a time. This is the plan for {plain(first)}."
+    yield from move_plan(subject.main, first, subject.moves[first])
+    for name in others:
+        steps = f"{outages[name]} `holdfast import --plan --app {name}` lists the steps."
+        yield f"**Then {plain(name)}.** {steps if outages[name] else 'It has no data to import.'}"
 
 
 def _risks(subject: Subject) -> Iterator[str]:
-    yield from (f"{capital(each.what)}. Remedy ({each.where}): {each.remedy}." for each in subject.findings)
-    for each in site_findings(subject.design):
-        yield f"{capital(each.where)}: {each.what.rstrip('.')}. Remedy: {each.remedy}."
+    if found := unique(_weaknesses(subject)):
+        yield "`holdfast check` names a remedy for each of these weaknesses:"
+        yield bullets(map(prose, found))
+        yield "Other risks:"
+    yield bullets(map(prose, _other_risks(subject)))
+
+
+def _weaknesses(subject: Subject) -> Iterator[str]:
+    for each in (*subject.findings, *site_weaknesses(subject.design.spec)):
+        # Every engine warns of a single server in its own words.
+        if subject.alone and each.where == subject.spec.hosts[0].name:
+            yield "Everything runs on one server, which is a single point of failure."
+        else:
+            yield f"{capital(each.what.rstrip('.'))}."
+
+
+def _other_risks(subject: Subject) -> Iterator[str]:
     yield from subject.notes(Topic.RISKS)
     if subject.spec.sites:
-        yield "If a site is declared lost but still runs out of reach, whatever visitors save there is lost."
+        yield "If a site is declared lost but some visitors still reach it, whatever they save there is lost."
         yield "While there are two sites, servers can be replaced, but not added or removed."
         yield "Not every feature has been tried with two sites. Rehearse a switch and an update in a lab first."
-    yield "Spare servers do not help against a bug in the application, or against an attack that floods the network."
+    yield "The design does not protect against a bug in the application, or an attack that floods the network."
     yield "Holdfast is young. Its failure times were measured on lab machines, and yours may differ."
 
 
 def _assumptions(subject: Subject) -> Iterator[str]:
-    general = (
-        "The application runs on several servers at once, keeps no sessions on disk, and reconnects after errors.",
-        "Servers fail independently unless the cluster file puts them in one zone, and disks keep what they confirm.",
-    )
-    yield bullets(map(plain, (*general, *_downtime(subject), *subject.notes(Topic.ASSUMPTIONS))))
+    yield bullets(map(prose, (*_premises(subject), *_downtime(subject), *subject.notes(Topic.ASSUMPTIONS))))
     if subject.proposal and (assumed := subject.proposal.assumptions):
         yield "These questions were not answered. If a value is wrong, correct it in `answers.yaml`."
         yield table(
             ("Key", "Question", "Assumed"),
             ((key, QUESTIONS[key].text.replace("`", ""), value) for key, value in assumed),
         )
+
+
+def _premises(subject: Subject) -> Iterator[str]:
+    if not subject.alone:
+        yield "Applications can run on several servers at once, keep no sessions on disk, and reconnect after errors."
+        yield "Servers fail independently, unless the cluster file puts them in one zone."
+    yield "Disks do not lose writes that they have confirmed."
+    if subject.spec.sites:
+        nat = "" if subject.spec.wireguard else ", without NAT"
+        yield f"The two sites can reach each other at {ports_between(subject.design)}{nat}."
 
 
 def _downtime(subject: Subject) -> Iterator[str]:

@@ -37,7 +37,9 @@ def overview_svg(subject: Subject) -> str:
     """Return the picture as SVG."""
     spec = subject.spec
     inside = [column for column in _inside(subject) if column]
-    way = "via a load balancer" if spec.entry.balanced else "via one address" if spec.entry.vip else "via any server"
+    way = (
+        "via a load balancer" if spec.entry.balanced else "via one address" if spec.entry.vip else "connect directly"
+    )
     columns = [[Card("Visitors", way, spec.domains[0] if spec.domains else "")], *inside, list(_outside(subject))]
     site = Box(MARGIN + STEP - 12, MARGIN, (len(inside) - 1) * STEP + CARD_WIDTH + 24, HEIGHT - 2 * MARGIN)
     title = f"{f'Site {spec.site.name}' if spec.site else 'The cluster'}: {counted(len(spec.hosts), 'server')}"
@@ -59,7 +61,7 @@ def overview_svg(subject: Subject) -> str:
 
 
 def _inside(subject: Subject) -> Iterator[list[Card]]:
-    for kind, name, task in (("edge", "Edge", "spreads requests"), ("app", "Application", "answers them")):
+    for kind, name, task in (("edge", "Edge", "takes requests"), ("app", "Application", "answers them")):
         hosts = subject.spec.hosts_of(kind)
         yield [Card(name, task, f"on {counted(len(hosts), 'server')}")] if hosts else []
     stores, saved = [], "with backups" if subject.backup else "no backups"

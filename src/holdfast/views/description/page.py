@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterable
 
+from holdfast.drills.record import Verdict
+from holdfast.views.description.evidence import RESULTS
 from holdfast.views.description.markdown import anchor
 from holdfast.views.description.pictures import Picture
 from holdfast.views.description.summary import MISSED
@@ -19,13 +21,14 @@ blockquote{margin:12px 0;padding:6px 16px;border:2px solid var(--ink);border-lef
 blockquote strong{color:var(--ink)}
 blockquote ul{margin:6px 0;padding-left:20px}
 tr.broken{font-weight:700;color:var(--ink);background:var(--tint);border-left:8px solid}
-tr.broken td:last-child{white-space:nowrap}
+#goals+.wide td:last-child{white-space:nowrap}
 #contents+p+ol{columns:18em;column-gap:40px}
 #contents+p+ol li{margin:0 0 4px}
 @media print{
 body{background:none;font-size:10pt}main{padding:0}h1{font-size:20pt}h2{margin-top:18px}
 table{font-size:9pt;break-inside:avoid}hr~.wide table{break-inside:auto}
 th,td{padding:5px 8px}hr{break-after:page;margin:0;border:0}
+.broken{--ink:#000}.figure .overview{min-width:0}li{break-inside:avoid}
 .figure svg{max-height:240mm;break-inside:avoid}
 }
 """
@@ -35,7 +38,7 @@ def page(title: str, markdown: str, pictures: Iterable[Picture] = ()) -> str:
     """Return a description in Markdown as HTML, with its pictures embedded."""
     body = rendered([markdown]).replace("<blockquote>", '<blockquote class="broken">')
     body = re.sub("<h2>(.*)</h2>", lambda found: f'<h2 id="{anchor(found[1])}">{found[1]}</h2>', body)
-    body = re.sub(f"<tr>(?=(\n<td>.*)*\n<td>{MISSED}</td>)", '<tr class="broken">', body)
+    body = re.sub(f"<tr>(?=(\n<td>.*)*\n<td>({MISSED}|{RESULTS[Verdict.BROKEN]})</td>)", '<tr class="broken">', body)
     for each in pictures:
         body = body.replace(rendered([each.markdown]), f'<div class="figure">{each.svg}</div>')
     return document(title, body, _STYLE)

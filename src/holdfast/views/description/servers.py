@@ -73,8 +73,10 @@ def _door(design: Design, top: float) -> Iterator[str]:
         return
     entry, box = design.spec.entry, Box(WIDTH / 2 - 170, top, 340, 26)
     way = f"floating address {entry.vip}" if entry.vip else "your load balancer" if entry.balanced else ""
+    words = f"Visitors, via {way}" if way else "Visitors"
+    standby = design.spec.site and design.spec.site.standby
     yield rect(box, "door", 13)
-    yield text(box.middle, top + 17.5, f"Visitors, via {way}" if way else "Visitors", "pill-name", "middle")
+    yield text(box.middle, top + 17.5, "Visitors, after a switch" if standby else words, "pill-name", "middle")
     yield path(f"M{box.middle - 1:g} {box.bottom:g}v9h-4l5 8l5-8h-4v-9z", "arrow")
 
 
@@ -114,5 +116,5 @@ def _card(card: Card, box: Box, order: Sequence[str]) -> Iterator[str]:
         own = Box(box.x + GUTTER, box.y + HEAD + row * PITCH, box.width - 2 * GUTTER, BOX_HEIGHT)
         yield rect(own, "box", 6)
         yield rect(Box(own.x + 4, own.y + 5, 4, own.height - 10), f"stripe h{order.index(program.name) % HUES}", 2)
-        yield text(own.x + 14, own.y + 16.5, short(program.name, 13), "name")
+        yield text(own.x + 14, own.y + 16.5, short(program.name, 19 - len(program.task)), "name")
         yield text(own.right - 6, own.y + 16.5, program.task, "detail", "end")

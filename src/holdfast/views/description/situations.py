@@ -1,17 +1,18 @@
 """What happens if something fails: the failure model and the backups, in an owner's words."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from holdfast.design.failures import Cost, Failure
 from holdfast.design.planning.alternatives import BY_HAND_S
 from holdfast.design.planning.units import amount
+from holdfast.model.grouping import grouped
 from holdfast.model.note import Topic
-from holdfast.model.outage import LASTING, Impact
+from holdfast.model.outage import LASTING, Impact, Outage
 from holdfast.views.description.subject import Subject
-from holdfast.views.failures import READS, alike, noticed_words, outage_words, worse
+from holdfast.views.failures import alike, noticed_words, worse
 from holdfast.views.report.markdown import bullets, plain, table
-from holdfast.views.text import capital, joined, unique
+from holdfast.views.text import capital, counted, joined, unique
 
 AUTOMATIC = "Automatic"
 
@@ -31,14 +32,17 @@ def situations(subject: Subject) -> Iterator[Situation]:
     for costs in _by_recovery(subject.servers):
         names = joined([each.failure.name for each in costs], "or")
         yield _situation(
+            subject,
             f"Any one server fails{where}" if len(costs) == len(subject.servers) > 1 else f"Server {names} fails",
             costs,
         )
     for costs in _by_recovery(subject.zones):
-        yield _situation(f"All of {joined([each.failure.name for each in costs], 'or')} fails", costs)
+        yield _situation(subject, f"All of {joined([each.failure.name for each in costs], 'or')} fails", costs)
     for costs in _by_recovery(subject.pairs):
         some = f"Two servers fail at once{where} ({len(costs)} of the {len(subject.pairs)} possible pairs)"
-        yield _situation(f"Any two servers fail at once{where}" if len(costs) == len(subject.pairs) else some, costs)
+        yield _situation(
+            subject, f"Any two servers fail at once{where}" if len(costs) == len(subject.pairs) else some, costs
+        )
     if subject.databases or subject.folders:
         yield _mistake(subject)
     yield from _site(subject)
@@ -65,10 +69,20 @@ def _by_recovery(costs: Sequence[Cost]) -> Iterator[list[Cost]]:
     return filter(None, ([each for each in costs if (each.noticed_s == LASTING) is lasts] for lasts in (False, True)))
 
 
-def _situation(event: str, costs: Sequence[Cost]) -> Situation:
+def _situation(subject: Subject, event: str, costs: Sequence[Cost]) -> Situation:
     cost = worst(costs)
-    recovery = "Somebody must bring a server back" if cost.noticed_s == LASTING else AUTOMATIC
-    return Situation(event, capital(noticed_words(cost)), lost_words(cost), recovery)
+    recovery = _repair(subject) if cost.noticed_s == LASTING else AUTOMATIC
+    lost = lost_words(cost)
+    if lost == "None" and subject.proposal and subject.proposal.answers.has_uploads and not subject.folders:
+        lost = "The uploads stored there"
+    return Situation(event, capital(noticed_words(cost)), lost, recovery)
+
+
+def _repair(subject: Subject) -> str:
+    repair = f"Somebody brings {'the' if subject.alone else 'a'} server back"
+    if subject.spec.sites:
+        return f"{repair}, or switches to the standby site, which may lose the latest changes"
+    return f"{repair}, or restores the off-site backup to a new one" if subject.alone and subject.offsite else repair
 
 
 def _mistake(subject: Subject) -> Situation:
@@ -96,9 +110,9 @@ def _site(subject: Subject) -> Iterator[Situation]:
         restart = "Nothing, unless the whole main site restarts meanwhile: it then waits for a person"
         yield Situation("The standby site fails", restart, "None", "It catches up when it is back")
     else:
-        event = "All servers lose power or network"
+        event = "Power or network fails" if subject.alone else "All servers lose power or network"
         yield Situation(
-            event, "The service is unreachable meanwhile", "None, if the disks survive", "Automatic once all are back"
+            event, "The service is unreachable meanwhile", "None, if the disks survive", "Automatic once it is back"
         )
     yield total_loss(subject)
 
@@ -114,52 +128,72 @@ def _lost_with_a_site(subject: Subject) -> Iterator[str]:
 
 def total_loss(subject: Subject) -> Situation:
     """Return what is left when no server is."""
-    event = "Both sites are destroyed" if subject.spec.sites else "A fire destroys all servers"
+    fire = "A fire or a failed disk destroys the server" if subject.alone else "A fire destroys all servers"
+    event = "Both sites are destroyed" if subject.spec.sites else fire
+    new = "a new server" if subject.alone else "new servers"
     noticed = "The service is unreachable until it is rebuilt"
     if not (subject.databases or subject.folders):
-        return Situation(event, noticed, "Whatever the application kept on disk", "Somebody sets up new servers")
+        return Situation(event, noticed, "Whatever the application kept on disk", f"Somebody sets up {new}")
     if not subject.offsite:
-        return Situation(event, noticed, "Everything on the servers", "None: there is no off-site backup")
+        return Situation(event, noticed, "Everything", "None: there is no off-site backup")
     recent = {"the database's last minute": subject.databases, "the last hour of uploads": subject.folders}
     lost = joined([words for words, there in recent.items() if there])
     if subject.spec.sites:
         lost += ", if the main site was in charge"
-    return Situation(event, noticed, capital(lost), "Somebody restores the off-site backup to new servers")
+    return Situation(event, noticed, capital(lost), f"Somebody restores the off-site backup to {new}")
 
 
 def failures(subject: Subject) -> Iterator[str]:
-    """Yield the chapter with every failure, part by part."""
-    yield (
-        "These times follow from the rules and timeouts of the programs, for the worst case: the failed server was "
-        "the one in charge. They assume a healthy cluster. Requests in progress on that server fail."
+    """Yield the chapter with every failure: of servers, then of programs."""
+    if subject.alone:
+        yield "One server cannot fail over: while it is down or reboots, the service is unreachable."
+    else:
+        yield from _server_failures(subject)
+    yield f"A bug or a wrong setting can stop a program{'' if subject.alone else ' on all servers at once'}:"
+    apps = subject.spec.of_kind("app")
+    own = {subject.main.serving(each.name) for each in apps} if apps[1:] else set()
+    programs = grouped(
+        ("that application is unreachable until it is repaired" if name in own else noticed_words(cost), name)
+        for cost in subject.costs
+        for name in cost.failure.components
     )
-    if subject.databases:
-        yield f"{READS} Few applications use that address, so this document counts reads as failed."
-    costs = (*subject.costs, *worse(subject.servers, subject.pairs))
+    rows = ((", ".join(names), capital(noticed)) for noticed, names in programs.items())
+    yield table(("Program", "What visitors notice"), rows)
+
+
+def _server_failures(subject: Subject) -> Iterator[str]:
+    yield (
+        "These times follow from the programs' timeouts. They assume a healthy cluster and the worst case: the "
+        "failed server was the leader. Requests in progress on that server fail."
+        + " While a database has no leader, reads fail too, unless the application sends them to a replica."
+        * bool(subject.databases)
+    )
+    costs = (*subject.servers, *subject.zones, *worse(subject.servers, subject.pairs))
     rows = (
-        (
-            names,
-            noticed_words(Cost(Failure(names), dict(outages))),
-            " ".join(f"{name}: {outage_words(each)}." for name, each in outages),
-        )
+        (names, capital(noticed_words(Cost(Failure(names), dict(outages)))), " ".join(_reasons(outages)))
         for outages, names in alike(costs).items()
     )
-    yield table(("What fails", "What visitors notice", "Why"), rows)
+    yield table(("Failed servers", "What visitors notice", "Why"), rows)
     yield (
-        "A program fails on all hosts through a bug or a wrong setting. Pairs are listed with what they add to the "
-        "single failures; `holdfast check --failures` has every combination. A returning server rejoins by itself. "
-        "If a server is still down after a day, replace it."
+        "For two servers at once, the table shows only what gets worse; `holdfast check --failures` lists every "
+        "combination. A returning server rejoins by itself. If a server is still down after a day, replace it."
         + " With two servers down, the rest may be too slow for peak traffic."
         * any(each.noticed_s < LASTING for each in subject.pairs)
     )
 
 
+def _reasons(outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
+    ordered = sorted((each for _, each in outages), key=lambda each: -each.impact)
+    return unique(f"{capital(each.what)}{each.lost and f'; {each.lost} may be lost'}." for each in ordered)
+
+
 def uploads_words(subject: Subject) -> Iterator[str]:
     """Yield where uploaded files live, and whether they are saved."""
-    saved = "are backed up every hour" if subject.backup else "are in no backup"
-    for name, layer in subject.folders:
-        where = f"are kept on {len(layer.hosts)} servers" if layer else "stay on the server that received them"
-        yield f"Uploaded files (folder {name}) {where} and {saved}."
+    saved = "are backed up every hour" if subject.backup else "are not backed up"
+    folders = grouped((len(layer.hosts) if layer else 0, name) for name, layer in subject.folders)
+    for copies, names in folders.items():
+        where = f"are kept on {counted(copies, 'server')}" if copies else "stay on the server that received them"
+        yield f"Uploaded files (folder {joined(unique(names))}) {saved if subject.alone else f'{where} and {saved}'}."
     if not subject.folders and subject.spec.of_kind("app"):
         yield "There is no folder for uploads: files written to disk are neither shared nor backed up."
 
@@ -170,13 +204,16 @@ def backups(subject: Subject) -> Iterator[str]:
         yield "There are no backups, and neither a database nor a folder for uploads that would need them."
         return
     if not subject.backup:
-        yield "There are no backups. Replicas are no substitute: they repeat every deletion at once."
+        yield "There are no backups." + " Replicas are no substitute: they repeat every deletion." * (
+            not subject.alone
+        )
         return
     places = joined([each.place if each.elsewhere else f"server {each.host}" for each in subject.repositories])
     lines = [f"A complete, encrypted set of backups is kept on {places}."]
     if subject.databases:
         lines.append(
-            f"The database is backed up daily at {subject.backup.schedule} UTC, and its changes twice a minute. It "
+            f"{'Each' if subject.databases[1:] else 'The'} database is backed up daily at "
+            f"{subject.backup.schedule} UTC, and its changes twice a minute. It "
             f"can be restored to any time in the last {subject.backup.keep[:-1]} days. A restore test runs weekly."
         )
     if subject.spec.sites:
@@ -190,12 +227,18 @@ def backups(subject: Subject) -> Iterator[str]:
             f"them on its own servers{where}"
         )
     yield bullets(map(plain, (*lines, *uploads_words(subject), *subject.notes(Topic.BACKUPS))))
+    several = len(subject.design.spec.hosts) > 1
+    lost, new = (
+        ("all servers are", "new ones at the same addresses")
+        if several
+        else ("the server is", "a new one at the same address")
+    )
     if not subject.offsite:
-        yield "**If all servers are lost, so is all their data:** every backup is on one of them."
+        yield f"**If {lost} lost, so is all data:** there is no off-site backup."
         return
     key = "the recovery key" if subject.design.state_copies() else "the folder `.holdfast` beside it"
     yield (
-        f"**If all servers are lost,** you need new ones at the same addresses, the cluster file, {key}, and access "
+        f"**If {lost} lost,** you need {new}, the cluster file, {key}, and access "
         f"to {plain(joined(subject.offsite, 'or'))}. The outage lasts as long as it takes to get servers and to "
         "download the data, at best 40 GB an hour on a line of 100 Mbit/s."
     )

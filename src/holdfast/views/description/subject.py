@@ -14,6 +14,7 @@ from holdfast.model.spec import Finding, Layer, SiteOptions, Spec
 from holdfast.model.storage import BackupOptions, Repository, repositories
 from holdfast.moving.plan import Move
 from holdfast.runner.runs import RunSummary
+from holdfast.views.picture import rows, system_components
 from holdfast.views.text import unique
 
 
@@ -50,6 +51,11 @@ class Subject:
     def spec(self) -> Spec:
         """The spec of the main site; its ``other`` is the standby site."""
         return self.main.spec
+
+    @property
+    def alone(self) -> bool:
+        """Whether the main site is a single server."""
+        return len(self.spec.hosts) == 1
 
     @cached_property
     def costs(self) -> tuple[Cost, ...]:
@@ -108,7 +114,8 @@ class Subject:
         return any(MonitoringOptions.of(layer).alerts_somebody for layer in self.spec.layers.values())
 
     def notes(self, topic: Topic) -> tuple[str, ...]:
-        """Return what the engines say about a topic."""
+        """Return what the engines say about a topic, from the edge down."""
         layers = {member.component: context.layer for member, context in self.main.contexts.items()}
-        found = (self.main.components[name].rules.notes(self.spec, layer) for name, layer in layers.items())
+        names = (*rows(self.main), *system_components(self.main))
+        found = (self.main.components[name].rules.notes(self.spec, layers[name]) for name in names)
         return unique(note.text for notes in found for note in notes if note.topic is topic)

@@ -17,7 +17,8 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
         yield "Weekly", "Restore a backup beside the database and check it", CLUSTER
     yield "Every two months", "Renew the certificates inside the cluster", CLUSTER
     if spec.patch_every:
-        yield f"{spec.patch_every} UTC", "Install security updates, one server at a time", CLUSTER
+        how = "; a reboot interrupts the service" if subject.alone else ", one server at a time"
+        yield f"{spec.patch_every} UTC", f"Install security updates{how}", CLUSTER
     else:
         yield "Weekly", "Install security updates: holdfast patch", YOU
     yield "Weekly" if subject.alerts_somebody else "Daily", "Check the cluster's health: holdfast status", YOU
@@ -34,23 +35,29 @@ def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
     """Yield what somebody sees, and what to do."""
     spec = subject.spec
     yield "Requests fail", "holdfast status names the cause and a remedy"
+    if spec.of_kind("metrics"):
+        yield "An alert has arrived", "holdfast runbook ALERT says what to do"
     if spec.of_kind("logs"):
         yield "There was an outage, and nobody knows why", "holdfast diagnose"
         yield "The application shows errors", "holdfast logs --level error --since 1h"
-    yield "A server does not come back", "Put an empty one at its address, then: holdfast replace NAME"
+    if not subject.alone:
+        yield "A server does not come back", "Put an empty one at its address, then: holdfast replace NAME"
     if spec.sources:
         yield "The latest release is broken", "holdfast release rollback"
     for layer in subject.databases if subject.backup else ():
         restore = "holdfast restore" + (f" --layer {layer.name}" if layer.name != layer.kind else "")
-        yield "Somebody dropped a table", f"{restore} --before-drop --table NAME"
-        yield "Somebody deleted rows", f"{restore} --to MOMENT --beside opens an earlier copy"
+        where = f" in {layer.name}" if subject.databases[1:] else ""
+        yield f"Somebody dropped a table{where}", f"{restore} --before-drop --table NAME"
+        yield f"Somebody deleted rows{where}", f"{restore} --to MOMENT --beside opens an earlier copy"
     if subject.backup and subject.folders:
         yield "Somebody deleted uploads", "holdfast restore --layer APPLICATION --to MOMENT --missing"
     if spec.sites:
         main, standby = (each.name for each in spec.sites)
         yield "The main site is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
+        yield "The standby site is lost, and the main site waits", f"holdfast site switch {main} --lost {standby}"
     elif subject.offsite:
         hosts = " ".join(host.name for host in spec.hosts)
-        yield "All servers are lost", f"Read the chapter on backups, then: holdfast replace {hosts}"
+        lost = "The server is lost" if subject.alone else "All servers are lost"
+        yield lost, f"Read the chapter on backups, then: holdfast replace {hosts}"
     yield "Somebody changed a server by hand", "holdfast diff shows the change, holdfast apply undoes it"
     yield "Your own computer is lost", "On another one, with the recovery key: holdfast join"
