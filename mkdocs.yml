@@ -105,6 +105,7 @@ nav:
   - Reference:
       - reference/cluster-yaml.md
       - reference/cli.md
+      - reference/check.md
       - reference/answers.md
       - reference/databases.md
       - reference/alerts.md

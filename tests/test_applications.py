@@ -214,7 +214,7 @@ def test_a_layer_without_value_is_never_passed_over() -> None:
 def test_a_name_of_the_edge_that_no_application_has_is_foreseen() -> None:
     def found(name: str) -> list[str]:
         text = TEXT.replace("edge: {", f"edge: {{server_name: {name}, ")
-        return [each.what for each in weaknesses(design(text).spec)]
+        return [each.what for each in weaknesses(design(text).spec) if "edge" in each.where]
 
     assert found("Shop.example.org") == []
     assert found("old.example.org") == ["visitors of old.example.org get a 404: no application has this domain"]
@@ -344,7 +344,7 @@ def test_a_php_site_comes_from_a_package_with_its_settings() -> None:
     [
         ("source: site, php: public", "package: wordpress, php: public", "'public' is not where the package has it"),
         ("php: public", "php: /usr/share/site", "'/usr/share/site' is not where the source has it"),
-        ("php: public", "php: ../public", "must be a directory below"),
+        ("php: public", "php: ../public", "must be the site's document root"),
         ("php: public", "php: public, settings: {/etc/../root/x: a}", "must be a file below /etc/NAME"),
         ("php: public", "php: public, files: [var/a/logs, var]", "var/a/logs is inside var"),
     ],

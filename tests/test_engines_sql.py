@@ -59,12 +59,13 @@ def test_early_failover_keeps_a_promise_that_the_lease_cannot() -> None:
     ],
 )
 def test_a_weakness_is_foreseen(given: Spec, words: str) -> None:
-    (finding,) = weaknesses_of(postgres.component, given)
+    finding, _no_backup = weaknesses_of(postgres.component, given)
     assert words in finding.what
 
 
-def test_three_hosts_in_three_zones_have_no_weakness() -> None:
-    assert weaknesses_of(postgres.component, spec(apart("abc"), "abc")) == ()
+def test_three_hosts_in_three_zones_lack_only_a_backup() -> None:
+    (finding,) = weaknesses_of(postgres.component, spec(apart("abc"), "abc"))
+    assert "in no backup" in finding.what
 
 
 # postgres: the shared configuration

@@ -65,12 +65,12 @@ def test_an_option_of_the_edge_is_refused_in_its_place(option: str, hint: str) -
 @pytest.mark.parametrize(
     ("command", "hint"),
     [
-        ("+/bin/sh start.sh", "write /bin/sh"),
-        ("'!!/bin/sh start.sh'", "write /bin/sh"),
-        ("'@/bin/sh start.sh'", "write /bin/sh"),
+        ("+/bin/sh start.sh", "write /bin/sh start.sh"),
+        ("'!!/bin/sh start.sh'", "write /bin/sh start.sh"),
+        ("'@/bin/sh start.sh'", "write /bin/sh start.sh"),
         ("'\"+/bin/sh\"'", "write /bin/sh"),
         ("./start.sh", "write sh start.sh"),
-        ("bin/serve --fast", "write env bin/serve"),
+        ("bin/serve --fast", "write env bin/serve --fast"),
         ("web/main.py", "write python3 web/main.py"),
         ("cd web && ./start", "write a script: sh start.sh"),
         ("DEBUG=1 python3 main.py", "variables belong in environment"),

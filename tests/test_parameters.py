@@ -95,7 +95,7 @@ def test_what_it_refuses_is_told_with_the_remedy(name: str, value: Scalar, messa
     ("parameters", "words"),
     [
         ({"restore_command": "cp"}, "made from a backup"),
-        ({"port": 5433}, "listens on its host's address"),
+        ({"port": 5433}, "find each other by it"),
         ({"synchronous_standby_names": "*"}, "Patroni decides"),
         ({"default_transaction_isolation": "SERIALIZABLE"}, "replicas would refuse"),
         ({"default_transaction_read_only": "yes"}, "nobody could write"),

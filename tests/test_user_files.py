@@ -158,7 +158,7 @@ def test_no_release_has_the_cluster_file_or_a_key_that_it_names(file: Path) -> N
     """People keep them where the application is, and a site may serve all that is there."""
     file.write_text(TEXT.replace("source: src", "source: .").replace("layers:", "ssh: {key: src/login}\nlayers:"))
     for name in ("cluster.yaml~", ".cluster.yaml.swp", "key.bak", "#key#", "src/login", "src/login.old"):
-        (file.parent / name).write_text("a secret")
+        (file.parent / name).write_bytes(key_pem(OWN))
     (file.parent / "src/another name of the key").hardlink_to(file.parent / "key")
     (file.parent / "src/monkey.bak").write_text("no secret")
     spec = load(file)

@@ -14,7 +14,7 @@ from holdfast.cli.untried import warn_of_untried
 from holdfast.design.design import Design, plain
 from holdfast.design.errors import SourceError
 from holdfast.design.explain import as_json
-from holdfast.design.failures import cost_of, double_failures, remedy, single_failures
+from holdfast.design.failures import cost_of, double_failures, failure_findings, remedy, single_failures
 from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, explain, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
 from holdfast.model.spec import Finding
@@ -35,7 +35,13 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    found = (*weaknesses(file, spec), *site_findings(design), *source_findings(file, design))
+    first = design.at(spec.sites[0].name) if spec.sites else design
+    found = (
+        *weaknesses(file, spec),
+        *failure_findings(first),
+        *site_findings(design),
+        *source_findings(file, design),
+    )
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -48,7 +54,6 @@ def check(
         data["settings"] = as_json(rows)
         data["members"] = [member.name for member in design.members]
     if failures:
-        first = design.at(spec.sites[0].name) if spec.sites else design
         singles, doubles = (
             tuple(cost_of(first, each) for each in kind(first)) for kind in (single_failures, double_failures)
         )
@@ -59,7 +64,7 @@ def check(
         show(failure_lines(singles, doubles, remedy(spec)))
     emit(output, data, findings_lines(found))
     if not spec.patch_every:
-        say('unattended-upgrades is off on these servers: run holdfast patch, or add patch: {every: "Sun 03:00"}')
+        say('this file schedules no security updates: run holdfast patch, or add patch: {every: "Sun 03:00"}')
     warn_of_untried(spec)
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
@@ -72,9 +77,11 @@ def source_findings(file: Path, design: Design) -> Iterator[Finding]:
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses
         # Once there is a release, the folder need not be on this computer.
         with suppress(SourceError, OSError):
-            names = tuple(each for each, _, mode in tree_of(file, spec, source) if mode != LINK_MODE)
+            found = tree_of(file, spec, source)
+            names = tuple(each for each, _, mode in found if mode != LINK_MODE)
+            links = tuple(each for each, _, mode in found if mode == LINK_MODE)
             read = partial(_beginning, file.resolve().parent / source.path)
-            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read))
+            yield from weaknesses_of(spec, spec.layers[name], Tree(names, read, links))
 
 
 def _beginning(root: Path, name: str) -> str:

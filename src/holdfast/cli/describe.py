@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from holdfast.cli.check import source_findings
 from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.measurements import move_of, records
 from holdfast.cli.terminal import say
@@ -56,4 +57,5 @@ def _subject(file: Path, named: Path | None) -> Subject:
     proposal = assess(answers, load_prices(file), design) if answers and apps else None
     # The answers do not say how much of the data belongs to which application.
     moves = {each.name: move_of(each.name, past, answers if len(apps) == 1 else None) for each in apps}
-    return Subject(design, weaknesses(file, design.spec), proposal, past, moves)
+    findings = (*weaknesses(file, design.spec), *source_findings(file, design))
+    return Subject(design, findings, proposal, past, moves)

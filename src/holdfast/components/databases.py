@@ -18,6 +18,9 @@ def database_rules(guarantees: Callable[[Spec, Layer], Guarantees], own: Rules) 
     def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
         given = guarantees(spec, layer)
         found = (*_weaknesses(spec, given), *_trusted(spec, layer, given), *own.weaknesses(spec, layer))
+        if not spec.of_kind("backup"):
+            what = "the database is in no backup: what somebody deletes is gone on all of its servers"
+            found += (Finding(what, f"layers.{layer.name}", "add backup: {} under layers"),)
         which = f"{layer.name}: " if len(spec.of_kind(layer.kind)) > 1 else ""
         return tuple(replace(each, what=which + each.what) for each in found)
 

@@ -27,7 +27,8 @@ def violations(document: Document, data: Mapping[str, Any]) -> Iterator[FieldErr
         message = f"duplicate address {address}: host {owner} has it already"
         hint = "give it another address inside the tunnel" if document.wireguard else "every host has its own"
         yield from (FieldError(("hosts", name, "address"), message, hint) for name in others)
-    if not document.sites:
+    # A host that names a site may lie in another network: what is missing then is `sites`.
+    if not document.sites and not any(isinstance(each, HostEntry) and each.site for each in document.hosts.values()):
         yield from misplaced(network, document.network is not None, addresses)
     if document.mail and bool(document.mail.user) != bool(document.mail.password):
         yield FieldError(("mail",), "mail: a user needs a password, and a password a user", "give both or none")

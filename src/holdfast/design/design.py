@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from holdfast.components import registry
 from holdfast.design import bind
 from holdfast.design.egress import outgoing
+from holdfast.design.general_weaknesses import general_weaknesses
 from holdfast.design.layer_conflicts import unreachable_layers
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
@@ -270,8 +271,9 @@ def problems(spec: Spec, components: Mapping[str, Component] | None = None) -> t
 
 def weaknesses(spec: Spec, components: Mapping[str, Component] | None = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a valid spec, as every engine sees them; with sites, those of the first one."""
-    spec = spec.by_site[0]
-    instances = bind.place(spec, registry() if components is None else components)
+    known = registry() if components is None else components
+    general, spec = general_weaknesses(spec, known), spec.by_site[0]
+    instances = bind.place(spec, known)
     own = (finding for each in instances.values() for finding in each.component.rules.weaknesses(spec, each.layer))
     # Engines say the same of each layer that is one in the file.
-    return tuple(dict.fromkeys((*own, *unreachable_layers(spec, instances))))
+    return tuple(dict.fromkeys((*own, *unreachable_layers(spec, instances), *general)))

@@ -1,8 +1,9 @@
 """What can be understood of a document, good or not, so that all of its faults are found at once."""
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
@@ -16,6 +17,7 @@ from holdfast.design.schema import engines, keys_at, schema
 from holdfast.design.sites import number_of, site_faults, unfit, with_sites
 from holdfast.design.tunnel import tunnel_faults, tunnelled, unencrypted_traffic, vips_inside_tunnel
 from holdfast.design.validation_messages import FieldError, Known, once
+from holdfast.design.yamltext import Path
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
 from holdfast.model.spec import Durability, Host, Layer, Promises, Spec
@@ -44,9 +46,22 @@ class Served:
     engines: Mapping[str, tuple[str, ...]]
     known: Known
 
-    def known_in(self, layer: str, kind: str) -> Known:
-        """Return what tells the keys of every mapping, those of a layer with a name of its own included."""
-        return lambda path: self.known(("layers", kind, *path[2:]) if path[:2] == ("layers", layer) else path)
+    def known_in(self, layer: str, engine: Component) -> Known:
+        """Return what tells the keys of every mapping; those of one layer are the options of its engine."""
+
+        def known(path: Path) -> frozenset[str]:
+            if path == ("layers", layer):
+                return frozenset({*LayerEntry.model_fields, *engine.options.model_fields})
+            return self.known(("layers", engine.kind, *path[2:]) if path[:2] == ("layers", layer) else path)
+
+        return known
+
+    def called(self, word: str) -> Component | None:
+        """Return the engine that a word stands for, whatever its capitals and its version."""
+        name = re.split("[^a-z]", word.lower())[0]
+        return next(
+            (each for each in self.components.values() if each.kind and name in (each.name, *each.aliases)), None
+        )
 
 
 def draft(data: Mapping[str, Any], components: Mapping[str, Component]) -> Draft:
@@ -103,11 +118,11 @@ def _layer(
     chosen = entry.engine if entry else raw.get("engine")
     engine = served.engines[kind][0] if chosen is None else chosen
     if engine not in served.engines[kind]:
-        return None, [*unknown, *_unknown_engine(name, engine, served.engines[kind])]
+        return None, [*unknown, *_unknown_engine(name, kind, engine, served)]
     own = {key: each for key, each in raw.items() if key not in LayerEntry.model_fields}
-    options, faults = validate(
-        served.components[engine].options, own, ("layers", name), served.known_in(name, kind), {}
-    )
+    component = served.components[engine]
+    options, faults = validate(component.options, own, ("layers", name), served.known_in(name, component), {})
+    faults = [_of_another_engine(each, component, served) for each in faults]
     if entry is None or options is None or not names.issuperset(entry.hosts):
         return None, [*unknown, *faults]
     hosts = tuple(sorted(set(entry.hosts) or names))
@@ -119,27 +134,42 @@ def _wrong_kind(name: str, kind: str, said: bool, served: Served) -> Iterator[Fi
     known = served.engines
     # People call an application staging, and such a one cannot be confused with a copy: see `obstacle` there.
     reserved = [each.name for each in served.components.values() if each.beside != "app"]
+    engine = served.called(kind)
+    choice = f"engine: {engine.name}" if engine and not engine.default else ""
     if kind not in known and said:
-        yield FieldError(
-            ("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", did_you_mean(kind, known)
-        )
+        hint = f"write kind: {engine.kind}{choice and f', {choice}'}" if engine else did_you_mean(kind, known)
+        yield FieldError(("layers", name, "kind"), f"unknown kind {shown(kind)} of layer {name}", hint)
     elif said and name != kind and (name in known or name in reserved):
         message = f"a layer of kind {kind} cannot be called {name}"
         yield FieldError(("layers", name), message, "take another name", on_key=True)
+    elif kind not in known and engine and name in (engine.name, *engine.aliases):
+        hint = f"{engine.name} serves layer {engine.kind}: write {engine.kind}" + (choice and f": {{{choice}}}")
+        yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
     elif name in reserved and name not in known:
-        home = served.components[name].kind
-        hint = f"{name} serves layer {home}: write {home}" if home else "take another name"
+        hint = "take another name"
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
     elif kind not in known:
         hint = did_you_mean(name, known) if nearest(name, known) else f"say what it is by kind: {', '.join(known)}"
         yield FieldError(("layers", name), f"unknown layer {shown(name)}", hint, on_key=True)
 
 
-def _unknown_engine(layer: str, engine: object, known: Iterable[str]) -> Iterator[FieldError]:
-    # An engine of the wrong kind is a fault of form, which is told already.
-    if isinstance(engine, str):
-        message = f"unknown engine {shown(engine)} of layer {layer}"
-        yield FieldError(("layers", layer, "engine"), message, did_you_mean(engine, known))
+def _unknown_engine(layer: str, kind: str, engine: object, served: Served) -> Iterator[FieldError]:
+    # An engine that is no text is a fault of form, which is told already.
+    if not isinstance(engine, str):
+        return
+    hint = did_you_mean(engine, served.engines[kind])
+    if meant := served.called(engine):
+        elsewhere = f"that belongs in a layer of kind {meant.kind}; known here: {', '.join(served.engines[kind])}"
+        hint = f"the engine for that is {meant.name}: write {meant.name}" if meant.kind == kind else elsewhere
+    yield FieldError(("layers", layer, "engine"), f"unknown engine {shown(engine)} of layer {layer}", hint)
+
+
+def _of_another_engine(fault: FieldError, engine: Component, served: Served) -> FieldError:
+    """Return a fault with a better hint, if its unknown key is an option of another engine of the same kind."""
+    for other in served.engines[engine.kind] if fault.on_key and len(fault.path) == 3 else ():
+        if fault.path[2] in served.components[other].options.model_fields:
+            return replace(fault, hint=f"it is only for engine {other}, and this layer has {engine.name}: remove it")
+    return fault
 
 
 def _spec(document: Document, names: frozenset[str], layers: Mapping[str, Layer]) -> Spec:

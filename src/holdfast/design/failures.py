@@ -7,8 +7,9 @@ from typing import Any
 
 from holdfast.design.design import Design, make_design, problems
 from holdfast.model.contract import Component
+from holdfast.model.grouping import grouped
 from holdfast.model.outage import NONE, Impact, Loss, Outage
-from holdfast.model.spec import Host, Spec
+from holdfast.model.spec import Finding, Host, Spec
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -104,6 +105,26 @@ def cost_of(design: Design, failure: Failure) -> Cost:
         if component.vital and not component.system and outage != NONE:
             found[name] = outage
     return Cost(failure, found)
+
+
+def failure_findings(design: Design) -> Iterator[Finding]:
+    """Yield the single points of failure of one site, and failovers that take longer than promised.
+
+    Engines name causes. This asks the failure model, as the design document does, so that none is overlooked.
+    """
+    costs = [cost_of(design, each) for each in single_failures(design) if each.hosts]
+    noticed = [(cost.failure, each) for cost in costs for each in cost.outages.values() if each.impact]
+    lasting = grouped((failure.name, each) for failure, each in noticed if each.lasts)
+    worst = grouped((max(own, key=lambda each: each.impact), name) for name, own in lasting.items())
+    for outage, names in worst.items():
+        # Folders that each host has for itself may be meant so; where they are not, there is another warning.
+        severity = "info" if outage.impact is Impact.UPLOADS else "warning"
+        what = f"single point of failure: while {'one of them' if names[1:] else 'it'} is down, {outage.what}"
+        yield Finding(what, ", ".join(names), "holdfast check --failures has the details", severity)
+    slowest = max((each for _, each in noticed if not each.lasts), key=lambda each: each.seconds, default=NONE)
+    if slowest.seconds > (promised_s := design.spec.promises.rto_s):
+        what = f"rto is {promised_s:g} s, but when a host dies, {slowest.what} for up to {slowest.seconds:g} s"
+        yield Finding(what, "promises.rto", f"promise {slowest.seconds:g}s or more")
 
 
 def _needs(design: Design, component: str) -> frozenset[str]:

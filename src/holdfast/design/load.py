@@ -20,7 +20,7 @@ from holdfast.design.design import weaknesses as spec_weaknesses
 from holdfast.design.errors import Located, SourceError, SpecError, did_you_mean, nearest
 from holdfast.design.explain import Setting, settings
 from holdfast.design.parse import given, located, parse
-from holdfast.design.user_files import judged
+from holdfast.design.user_files import judged, login_key_findings, misplaced_source
 from holdfast.design.validation_messages import where
 from holdfast.model.contract import Component
 from holdfast.model.fields import shown
@@ -197,12 +197,9 @@ def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Pro
 
 
 def _shared_folders(path: Path, spec: Spec) -> Iterator[Finding]:
-    """Yield applications in whose directory the cluster file lies: that is where people put what is nobody's."""
-    for name, source in spec.sources.items():
-        if _ELSEWHERE not in source.path and path.resolve().is_relative_to((path.parent / source.path).resolve()):
-            what = f"{shown(source.path)} is also the folder of this file: all that lies there goes to the servers"
-            remedy = "give the application a folder of its own. (This file and the keys that it names are left out.)"
-            yield Finding(what, f"layers.{name}.source", remedy)
+    for source in spec.sources.values():
+        if _ELSEWHERE not in source.path:
+            yield from misplaced_source(source, (path.parent / source.path).resolve(), path.resolve())
 
 
 def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
@@ -210,7 +207,7 @@ def _login(path: Path, spec: Spec) -> Iterator[Problem | Finding]:
     if spec.ssh.key:
         key = path.parent / Path(spec.ssh.key).expanduser()
         try:
-            small_text(key)
+            yield from login_key_findings(spec.ssh.key, small_text(key))
         except SourceError as error:
             what = f"{shown(spec.ssh.key)} {error.message}"
             if key.exists():
@@ -270,6 +267,8 @@ def _inside(path: Path) -> str:
 
 def _start(path: Path) -> str:
     """Return what to do when the file is missing: the probable one, else how to start."""
+    if path.is_symlink():
+        return f"it is a broken symbolic link to {path.readlink()}"
     folder = path.parent if path.parent.is_dir() else Path()
     names = [each.name for each in folder.iterdir() if each.suffix in {".yaml", ".yml"}]
     near = nearest(path.name, names)

@@ -41,7 +41,9 @@ def parse(text: str, file: str, read_source: ReadSource, components: Mapping[str
     sources, unread = _sources(found.spec, known, data, read_source)
     sites = found.spec.by_site
     placed = dict.fromkeys(fault for each in sites for fault in _placed(replace(found, spec=each), known))
-    faults = [*found.faults, *placed, *unread]
+    # An engine sees an option of a site as its layer's, and would blame that too.
+    told = {each.message for each in found.faults}
+    faults = [*found.faults, *(each for each in placed if each.message not in told), *unread]
     # Only of a sound file: else a layer that cannot be understood would be missed by the others.
     faults = faults or list(dict.fromkeys(fault for each in sites for fault in layer_conflicts(each, known)))
     if faults:

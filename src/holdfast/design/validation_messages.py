@@ -36,7 +36,7 @@ _EXAMPLES = {
 # Nothing can do without these.
 _REQUIRED = {"name", "address", "hosts"}
 # Keys that mean another thing in each place.
-_COMMON = {"port", "name", "user", "key", "version", "engine", "hosts"}
+_COMMON = {"port", "name", "user", "key", "version", "engine", "hosts", "parameters", "settings", "keep", "packages"}
 
 Known = Callable[[Path], frozenset[str]]
 
@@ -190,7 +190,9 @@ def _kind(given: Any) -> str:
     # The value itself is not shown: it may be a password that was not quoted.
     if isinstance(given, bool):
         return "true" if given else "false"
-    names = {str: "text", int: "a number", float: "a broken or very large number", dict: "a mapping", list: "a list"}
+    if isinstance(given, float):
+        return "a number with a decimal point" if abs(given) < 2**53 else "such a large one"
+    names = {str: "text", int: "a number", dict: "a mapping", list: "a list"}
     return names.get(type(given), type(given).__name__)
 
 
@@ -201,6 +203,8 @@ def _kind_hint(path: Path, wanted: list[str], given: Any) -> str:
     if example:
         return f"for example {example}"
     if "text" in wanted and isinstance(given, bool | int | float):
+        if given is True:
+            return "it is not a switch (see docs/reference/cluster-yaml.md); for the word itself, use quotes"
         return "leave it out" if given is False else "write it in quotes"
     if _NUMBERS & set(wanted) and isinstance(given, str):
         return "write it without quotes" if given.strip().isdecimal() else ""

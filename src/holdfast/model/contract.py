@@ -223,6 +223,7 @@ class Component:
     - ``purpose``: what it is there for, to people who do not know its name; a part of a sentence.
     - ``kind``: the kind of layers it can serve. ``default``: it does so unless the file names another engine.
       ``several``: a file may have more than one layer with it. ``options``: the keys of such a layer.
+    - ``aliases``: other names by which people ask for it. They are not accepted, but errors point from them to it.
     - ``two_sites``: a layer with it may be in a file with sites: its data follow, or it needs none that do.
     - ``beside``: the kind of layers for each of which it is used once, though another engine serves them.
     - ``place``: the hosts it runs on; by default those of the layer.
@@ -239,6 +240,7 @@ class Component:
     probes: Callable[[Context], tuple[Probe, ...]] = lambda _context: ()
     purpose: str = ""
     kind: str = ""
+    aliases: tuple[str, ...] = ()
     default: bool = False
     several: bool = False
     two_sites: bool = False

@@ -23,11 +23,9 @@ TEXT_MAX_BYTES = 100_000
 # What systemd would read as "run it with more rights", "never mind if it fails" and the like.
 _PREFIXES = "+!@:-|"
 _BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
-_SHELLS = {"bash", "dash", "sh", "zsh"}
 # By what a file beside the application is run; `env` starts any program there is.
 _RUNNERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
-# Signs that mean something to a shell, and nothing to anybody else.
-_SHELL_SIGNS = re.compile(r"\$[A-Za-z_{(]|`|^(\||\|\||&|&&|;|[0-9]?>>?|[0-9]?>&[0-9]|<)$|^[^'\"]*;$")
+_SIZE_PREFIXES = "kmgt"
 
 
 class Section(BaseModel):
@@ -121,8 +119,13 @@ def package(value: str) -> str:
     """Return the name of a Debian package. A sign at its end would tell apt to remove it."""
     if re.fullmatch(PACKAGE, value):
         return value
-    name = "" if "//" in value else re.split("[ =:/]", value.strip().lower())[0].rstrip("-!,;")
-    hint = f"write {name}" if re.fullmatch(PACKAGE, name) else "lower-case letters, digits, + - and . only"
+    name = re.sub("[=:].*", "", value.strip().lower()).rstrip("-!,;")
+    if re.search("[ ,]", name):
+        hint = "a name has no spaces or commas; apt search finds it, and several go into packages: [one, two]"
+    elif "/" in value or not re.fullmatch(PACKAGE, name):
+        hint = "lower-case letters, digits, + - and . only"
+    else:
+        hint = "Python's packages go into requirements.txt" if "==" in value else f"write {name}"
     raise WordError(f"must be the name of a Debian package, not {shown(value)}", hint)
 
 
@@ -164,7 +167,7 @@ def url_path(value: str) -> str:
     """Return the path of a URL."""
     if re.fullmatch(URL_PATH, value):
         return value
-    path = "/" + re.sub("^[a-z]+://[^/]*", "", value).lstrip("/")
+    path = "/" + re.sub("^([a-z]+://[^/]*|[^/]*:[0-9]+)", "", value).lstrip("/")
     hint = f"write {path}" if re.fullmatch(URL_PATH, path) else "write other characters as %XX"
     raise WordError(f"must be a path such as /healthz, not {shown(value)}", hint)
 
@@ -180,57 +183,63 @@ def command(value: str) -> str:
         raise WordError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
     if "\n" in line:
         raise WordError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
-    _program(words[0] if words else "")
+    _program(words or [""])
     return line
 
 
-def _program(word: str) -> None:
+def _program(words: list[str]) -> None:
     """Refuse a first word that systemd would not start, or not as the application's user."""
-    example = "for example: command: python3 -m shop"
+    word, example = words[0], "for example: command: python3 -m shop"
     if not re.search("[A-Za-z]", word) or word[0] == "#" or not (word.isascii() or word[0] == "/"):
         raise WordError("must begin with a program", example)
     if word[0] in _PREFIXES:
-        raise WordError(f"must begin with a program, not with {word[0]!r}", f"write {word.lstrip(_PREFIXES)}")
+        hint = example if word.startswith("--") else f"write {shlex.join((word.lstrip(_PREFIXES), *words[1:]))}"
+        raise WordError(f"must begin with a program, not with {word[0]!r}", hint)
+    if word.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", word):
+        raise WordError(f"must begin with a program; {shown(word)} is a directory", example)
     if "=" in word:
         raise WordError(f"must begin with a program, not with {shown(word)}", "variables belong in environment")
     if word in _BUILTINS:
         raise WordError(f"must begin with a program; {word!r} is a word of the shell", "write a script: sh start.sh")
     if "/" in word and not word.startswith("/"):
-        raise WordError(f"must begin with a program's name or its whole path, not {shown(word)}", _runner(word))
+        raise WordError(f"must begin with a program's name or its whole path, not {shown(word)}", _runner(*words))
 
 
-def _runner(program: str) -> str:
+def _runner(program: str, *arguments: str) -> str:
     """Return how a program beside the application is started."""
     if program.startswith("~"):
         return "the application has no home directory: write the whole path"
     bare = program.removeprefix("./")
     runner = _RUNNERS.get(bare.rpartition(".")[2], "env")
-    return f"write {runner} {program if runner == 'env' else bare}"
-
-
-def shell_sign(line: str) -> str:
-    """Return the first word of a command that only a shell would understand, or ""."""
-    words = shlex.split(line)
-    if words and words[0].rpartition("/")[2] in _SHELLS:
-        return ""
-    return next((word for word in words if _SHELL_SIGNS.search(word)), "")
+    return f"write {shlex.join((runner, program if runner == 'env' else bare, *arguments))}"
 
 
 def size(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
     """Return a checker of sizes: a whole number above 0 with one of the units; ``none`` stands for no size at all."""
-    usual = example.lstrip("0123456789")
 
     def check(value: Any) -> str:
         text = str(value)
-        found = re.fullmatch(r"0*([1-9][0-9]{0,5}) *([A-Za-z]*)", text)
-        if (none and text == none) or (found and text == found[1] + found[2] and found[2] in units):
+        if (none and text == none) or re.fullmatch(f"[1-9][0-9]{{0,5}}({'|'.join(units)})", text):
             return text
-        near = next((unit for unit in units if found and found[2][:1].lower() == unit[0]), usual)
+        found = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
         # The value itself is shown only when it is one that could be meant for a size.
         given = f", not {shown(text)}" if found else ""
-        raise WordError(f"must be a size such as {example}{given}", f"write {found[1]}{near}" if found else "")
+        # A long number without a unit probably counts bytes.
+        unit = found and (found[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
+        same = _same_size(float(found[1]), unit, units) if found and unit else ""
+        hint = f"write {same}" if same else f"give a whole number above 0 and one of the units {', '.join(units)}"
+        raise WordError(f"must be a size such as {example}{given}", hint)
 
     return check
+
+
+def _same_size(number: float, unit: str, units: tuple[str, ...]) -> str:
+    """Return a size in the largest of the units that makes it a whole number; "" if none does."""
+    for each in reversed(units):
+        scaled = number * 1024.0 ** (_SIZE_PREFIXES.index(unit[0]) - _SIZE_PREFIXES.index(each[0]))
+        if scaled.is_integer() and 0 < scaled < 10**6:
+            return f"{scaled:.0f}{each}"
+    return ""
 
 
 def short(value: str) -> str:
@@ -240,21 +249,29 @@ def short(value: str) -> str:
     return value
 
 
-def sub_folder(value: str) -> str:
-    """Return a directory below another one, written in one way; ``.`` is that one itself."""
+def _below(value: str) -> str:
+    """Return a directory below another one, written in one way; ``.`` is that one itself, "" is none."""
     parts = [each for each in value.split("/") if each not in ("", ".")]
-    plain = "[A-Za-z0-9._-][A-Za-z0-9._/-]*"
-    if ".." in parts or not re.fullmatch(plain, value):
-        hint = f"write {parts[-1]}" if value.startswith("/") and parts and re.fullmatch(plain, parts[-1]) else ""
-        message = f"must be a directory below that of the application, such as uploads, not {shown(value)}"
-        raise WordError(message, hint)
-    return "/".join(parts) or "."
+    is_below = ".." not in parts and re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value)
+    return ("/".join(parts) or ".") if is_below else ""
+
+
+def sub_folder(value: str) -> str:
+    """Return a directory below that of an application."""
+    if found := _below(value):
+        return found
+    inner = _below(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
+    hint = f"write {inner}" if inner else "give a relative path of letters, digits and . _ -, without .."
+    raise WordError(f"must be a directory below that of the application, such as uploads, not {shown(value)}", hint)
 
 
 def site_folder(value: str) -> str:
     """Return the directory of a site: one below that of its application, or where a package has it."""
     root = next((each for each in ("/usr/share/", "/var/lib/") if value.startswith(each)), "")
-    return root + sub_folder(value.removeprefix(root))
+    if found := _below(value.removeprefix(root)):
+        return root + found
+    hint = "name the folder with index.php: public or . in a source, /usr/share/NAME for a package"
+    raise WordError(f"must be the site's document root, not {shown(value)}", hint)
 
 
 def _port_exists(server: str) -> str:

@@ -4,13 +4,25 @@ from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.model.spec import Spec
 
-UNREACHABLE_HINT = (
+_UNREACHABLE_HINT = (
     "take an unused one of it; for a public block, give the edge hosts their public addresses or name the interface; "
     "for a provider's address, set announce"
 )
 
 
-def is_reachable(site: Spec) -> bool:
+def vip_fault(site: Spec) -> tuple[str, str] | None:
+    """Return what is wrong with the floating address of a site, and a hint; None if nothing is."""
+    vip = site.entry.vip
+    if not _is_reachable(site):
+        return f"vip {vip} lies outside the network {site.network}", _UNREACHABLE_HINT
+    if vip in (str(site.network.network_address), str(site.network.broadcast_address)):
+        return f"vip {vip} is the network's own or broadcast address", "take an unused one"
+    if owner := next((host.name for host in site.hosts if vip in (host.address, host.public)), ""):
+        return f"vip {vip} is the address of host {owner}", "the floating address must be one that no host owns"
+    return None
+
+
+def _is_reachable(site: Spec) -> bool:
     """Return whether the file shows how visitors get to the floating address, if there is one.
 
     The size of a public block is not in the file. One of more than 256 addresses may need its interface named.

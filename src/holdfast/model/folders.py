@@ -4,6 +4,8 @@ By its option ``files`` an application names the folders whose files it keeps. T
 ``files``, if there is one. Those that it marks as ``local`` are on each host's own disk.
 """
 
+import re
+
 from holdfast.model.spec import Layer, SiteOptions, Spec
 
 # What is mounted lies in here. Nobody but root writes to this folder, so none of its names is ever a stranger's link.
@@ -11,6 +13,10 @@ ROOT = "/srv/files"
 # The system users of applications have the same number on every host, for that is all a shared folder knows of an
 # owner. Debian's tools give system users numbers from both ends of 100 to 999.
 FIRST_NUMBER, NUMBERS = 400, 400
+_SYSTEM_PATH = re.compile(
+    r"/(boot|dev|etc|proc|sys|(usr/)?s?bin|var/(backups|log|spool))(/.*)?"
+    r"|/(home(/[^/]+)?|opt|root|srv|tmp|usr(/[^/]+)?|var(/lib)?)?|.*/\.(aws|gnupg|kube|ssh)(/.*)?"
+)
 
 
 def mounted(folder: str) -> str:
@@ -38,3 +44,8 @@ def users(spec: Spec, folder: Layer) -> tuple[Layer, ...]:
 def owner(site: Layer) -> int:
     """Return the number of an application's system user. No other layer that comes or goes changes it."""
     return FIRST_NUMBER + site.number_below(NUMBERS)
+
+
+def is_system_path(path: str) -> bool:
+    """Tell whether an absolute path is part of an operating system, a whole home folder, or a user's keys."""
+    return bool(_SYSTEM_PATH.fullmatch(path))

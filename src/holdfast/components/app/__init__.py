@@ -7,7 +7,7 @@ from holdfast.components.app.faults import faults
 from holdfast.components.app.php import purge_cache
 from holdfast.components.app.probes import probes
 from holdfast.components.app.recipes import recipe
-from holdfast.components.app.site_check import site_weaknesses
+from holdfast.components.app.source_check import source_weaknesses
 from holdfast.components.app.spec import AppOptions, files, source, state
 from holdfast.components.app.weaknesses import outage, weaknesses
 from holdfast.model.contract import Component, Drills, Membership, Releases, Rules
@@ -30,7 +30,7 @@ component = Component(
         recipe=recipe,
         prepared=prepared,
         command=command,
-        weaknesses=site_weaknesses,
+        weaknesses=source_weaknesses,
         purge_cache=purge_cache,
     ),
     drills=Drills(faults=faults),

@@ -5,7 +5,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from holdfast.components.app.php_syntax import calls, code_of, line_at, refused
-from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, home
+from holdfast.components.app.spec import AppOptions, home
+from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
 from holdfast.components.app.written import PAGE_CACHE, written_folders
 from holdfast.model import htaccess
 from holdfast.model.fields import shown
@@ -49,8 +50,6 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     yield from _copies(layer, tree.names)
     yield from _folders(spec, layer, tree.names)
     yield from _sqlite(spec, layer, tree)
-    if options.database != NO_DATABASE and spec.of_kind("database") and not (options.files or spec.of_kind("backup")):
-        yield Finding("nobody saves the data of this site", f"layers.{layer.name}", "add backup: {} under layers")
 
 
 def _grouped(source: str, faults: Iterable[Fault]) -> Iterator[Finding]:
@@ -122,10 +121,8 @@ def _first_call(scripts: Mapping[str, str], function: str) -> Iterator[tuple[str
 
 
 def _sessions(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:
-    if len(layer.hosts) > 1 and not caches(spec, layer):
-        what = "sessions stay on one server, so visitors lose their login or cart"
-        cure = "remove cache: none" if spec.of_kind("cache") else "add cache: {} under layers"
-        yield from ((*place, what, cure) for place in _first_call(scripts, "session_start"))
+    if cure := session_remedy(spec, layer):
+        yield from ((*place, LOCAL_SESSIONS, cure) for place in _first_call(scripts, "session_start"))
 
 
 def _mail(spec: Spec, layer: Layer, scripts: Mapping[str, str]) -> Iterator[Fault]:

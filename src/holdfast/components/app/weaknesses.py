@@ -1,18 +1,89 @@
 """Weaknesses of an application that its options show before it runs."""
 
+import re
+from collections.abc import Iterator
+
 from holdfast.components.app.build import account
-from holdfast.components.app.spec import AppOptions
+from holdfast.components.app.command_check import command_weaknesses
+from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches
 from holdfast.model.component import Context
-from holdfast.model.fields import shell_sign, shown
+from holdfast.model.fields import shown
+from holdfast.model.folders import is_system_path
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.spec import Finding, Layer, ShardedOptions, Spec
 from holdfast.model.storage import BackupOptions
+
+LOCAL_SESSIONS = "PHP's sessions stay on one server, so visitors lose their login or cart"
+_DEVELOPMENT = "this is for development: error pages may show code and secrets to visitors"
+_USE_OURS = "have the application read DATABASE_URL or CACHE_URL"
+# Patterns of NAME=value, their harm, and the remedy.
+_VARIABLES = (
+    (r"((APP|DJANGO|FLASK|WP)_)?DEBUG=(1|on|true|yes)", _DEVELOPMENT, "set it to false"),
+    (r"(APP|FLASK|NODE|RACK|RAILS|ASPNETCORE)_ENV\w*=(dev\w*|local)", _DEVELOPMENT, "set it to production"),
+    (
+        r"(NODE_TLS_REJECT_UNAUTHORIZED|PYTHONHTTPSVERIFY)=0|PGSSLMODE=disable",
+        "this switches TLS off, or its checks",
+        "remove it",
+    ),
+    (r"PHP_CHILDREN=[12]", "a slow request or two would block the whole site on that server", "remove it"),
+    (r"PHP_CHILDREN=\d{4,}", "so many PHP processes can exhaust the server's memory", "remove it"),
+    (
+        r"\w+=(?!http|ws|smtp)[\w+:]+://([^/]*@)?(localhost|127\.0\.0\.1)(:(3306|5432|6379))?(/.*)?",
+        "the cluster's databases and caches do not answer at this address, or with this login",
+        _USE_OURS,
+    ),
+    (
+        r"\w+=(.*[:/@])?\$\{?(?-i:[A-Z_]{3,})\}?([:/@].*)?",
+        "variables are not expanded here: the application gets the text as it is",
+        "write the value itself, or export it in a start script",
+    ),
+    (r"PATH=(?!(.*:)?(/usr)?/bin(:|$)|.*\$).*", "this hides the system's programs", "add :/usr/bin to it"),
+    (
+        r"\w*(UPLOADS?|MEDIA|DATA|STORAGE)_(DIR|FOLDER|PATH|ROOT)=(/var)?/tmp(/.*)?",
+        "this folder is emptied at every restart",
+        "use a folder that is named under files",
+    ),
+)
+_ON_SEVERAL_HOSTS = (
+    (r"\w+=sqlite3?(:.*)?", "each host would have an SQLite database of its own", "use the cluster's database"),
+    (
+        r"SESSION_(DRIVER|STORE|TYPE)=(file|filesystem|memory)",
+        "sessions stay on one server, so visitors lose their login or cart",
+        "keep them in the database or the cache",
+    ),
+)
+_ISSUED = re.compile(r"(AWS|MAILGUN|OPENAI|PAYPAL|SENDGRID|SENTRY|SMTP|STRIPE|TWILIO)_\w+")
+_SYSTEM_SETTINGS = re.compile(
+    r"apparmor|apt|chrony|dbus-1|default|dpkg|holdfast|netplan|network|polkit-1|security|ss[hl]|systemd|udev|wireguard"
+    r"|cron\..*|.*\.d"
+)
+_DATABASE_LOGIN = ("DB_HOST", "DB_NAME", "DB_PASSWORD", "DB_PORT", "DB_SSL_CA", "DB_USER")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Return what a command that waits for a shell, a single host, or a single zone of them would cost."""
-    files = (*_unsaved(spec, layer), *_unshared(spec, layer))
-    return (*_unread(layer), *files, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
+    """Return what its commands, variables and folders would cost, or a single host or zone."""
+    files = (
+        *_unsaved(spec, layer),
+        *_unshared(spec, layer),
+        *_not_folders(layer),
+        *_settings(layer),
+        *_php(spec, layer),
+    )
+    running = (*command_weaknesses(layer), *_environment(spec, layer))
+    return (*running, *files, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
+
+
+def session_remedy(spec: Spec, layer: Layer) -> str:
+    """Say how all hosts of a PHP site come to share its sessions; "" if they do."""
+    if len(layer.hosts) < 2 or caches(spec, layer):
+        return ""
+    chosen, known = AppOptions.of(layer).cache, spec.of_kind("cache")
+    steps = [f"remove cache: {chosen}"] if chosen else []
+    if not known:
+        steps.append("add cache: {} under layers")
+    elif all(isinstance(each.options, ShardedOptions) for each in known):
+        steps.append("add sessions: {kind: cache} under layers: a sharded cache does not keep them")
+    return ", and ".join(steps)
 
 
 def outage(context: Context, loss: Loss) -> Outage:
@@ -35,12 +106,53 @@ def _moving(layer: Layer) -> tuple[Finding, ...]:
     return (Finding(what, f"layers.{layer.name}.image", "give each release a version of its own"),)
 
 
-def _unread(layer: Layer) -> tuple[Finding, ...]:
-    sign = shell_sign(AppOptions.of(layer).command)
-    if not sign:
-        return ()
-    what = f"no shell runs the command: the program gets {shown(sign)} as it stands there"
-    return (Finding(what, f"layers.{layer.name}.command", "put the command into a script: sh start.sh"),)
+def _environment(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    options, where = AppOptions.of(layer), f"layers.{layer.name}"
+    for name, text in options.environment.items():
+        for pattern, harm, remedy in (*_VARIABLES, *(_ON_SEVERAL_HOSTS if layer.hosts[1:] else ())):
+            if re.fullmatch(pattern, f"{name}={text}", re.IGNORECASE):
+                yield Finding(harm, f"{where}.environment.{name}", remedy)
+    for name in filter(_ISSUED.fullmatch, options.secrets):
+        what = f"this generates a random {name}, which your provider will not accept"
+        yield Finding(what, f"{where}.secrets", f"remove it, and run holdfast secret set {name} --app {layer.name}")
+    if options.mail == "catch":
+        yield Finding("its mail never leaves the host", f"{where}.mail", "remove it to go live", "info")
+    if spec.of_kind("database") and options.database != NO_DATABASE:
+        for option, names in (("environment", options.environment), ("secrets", options.secrets)):
+            if own := ", ".join(name for name in _DATABASE_LOGIN if name in names):
+                what = f"this replaces the cluster's {own}: the application may not reach its database"
+                yield Finding(
+                    what, f"{where}.{option}", f"remove {own}; for a database elsewhere, add database: none"
+                )
+
+
+def _not_folders(layer: Layer) -> Iterator[Finding]:
+    for name in AppOptions.of(layer).files:
+        if re.search(r"\.(db|sqlite3?|env|json|log|php|ya?ml)$", name):
+            what = f"{name} looks like a file, but would be created as a folder"
+            yield Finding(what, f"layers.{layer.name}.files", "name folders only; keep data in the database")
+
+
+def _settings(layer: Layer) -> Iterator[Finding]:
+    """Yield files that would configure something other than the application, or come from this computer's system."""
+    options, where = AppOptions.of(layer), f"layers.{layer.name}.settings"
+    for path, own in options.settings.items():
+        if _SYSTEM_SETTINGS.fullmatch(path.split("/")[2]):
+            what = f"{path} configures the server itself: it can lock you out, or give away root"
+            yield Finding(what, where, "name only the application's own files, below /etc/NAME")
+        if is_system_path(own):
+            yield Finding(f"this computer's {own} goes to the servers", where, "name a file beside the cluster file")
+
+
+def _php(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    options = AppOptions.of(layer)
+    for folder in options.files:
+        if folder != "." and f"{options.php}/".startswith(f"{folder}/"):
+            what = f"the whole site lies in {folder}, and no PHP file may run in a folder under files"
+            yield Finding(what, f"layers.{layer.name}.files", f"name only folders such as {options.php}/uploads")
+    # WordPress keeps logins in cookies. For a source, its files tell which program it is.
+    if options.php and options.package not in ("", "wordpress") and (remedy := session_remedy(spec, layer)):
+        yield Finding(LOCAL_SESSIONS, f"layers.{layer.name}", remedy)
 
 
 def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
@@ -52,10 +164,15 @@ def _unsaved(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
 def _unshared(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     options = AppOptions.of(layer)
     folders = ", ".join(each for each in options.files if each not in (*options.local, "."))
-    if not folders or len(layer.hosts) < 2 or options.image or spec.of_kind("files"):
+    if not folders or len(layer.hosts) < 2 or spec.of_kind("files"):
         return ()
     what = f"what one host writes to {folders} is missing on the others"
-    remedy = f"add uploads: {{kind: files}} under layers; or if that is right, local: [{folders}]"
+    three = spec.spread((), (host.name for host in spec.hosts), 3)
+    hosts = f", hosts: [{', '.join(three)}]" if len(spec.hosts) > len(three) else ""
+    share = f"add {'a third host, and ' * (len(three) < 3)}uploads: {{kind: files{hosts}}} under layers"
+    if options.image:
+        share = "keep a container's uploads in the database or an object storage"
+    remedy = f"{share}; or if that is right, local: [{folders}]"
     return (Finding(what, f"layers.{layer.name}.files", remedy),)
 
 

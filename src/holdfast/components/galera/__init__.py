@@ -19,6 +19,7 @@ component = Component(
     name="galera",
     purpose="the database, for applications written for MySQL",
     kind="database",
+    aliases=("mariadb", "maria", "mysql", "percona"),
     options=GaleraOptions,
     two_sites=True,
     declare=declare,

@@ -18,14 +18,14 @@ _BOOLEANS = {"on": "ON", "true": "ON", "1": "ON", "off": "OFF", "false": "OFF", 
 _UNSAFE = re.compile(r"[\x00-\x1f\x7f'\\]")
 
 # What this component sets, by reason; and what rules it instead.
-_ADDRESSES = ("members and routers find each other by it", "addresses stand under hosts")
+_ADDRESSES = ("members and routers find each other by it", "remove it")
 _FILES = ("the programs that start the server look there", "remove it")
 _FIRST = ("it must be the same since the first start on all members", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost when all servers lose their power", "remove it")
 _REPLICATION = ("replication depends on it", "remove it")
 _BINLOG = ("point-in-time recovery depends on the binlog as it is", "remove it")
-_MEMORY = ("it has an option of its own", "write buffer_pool: 2gb, beside parameters")
+_MEMORY = ("it has an option of its own", "give the size as buffer_pool, beside parameters")
 _LOGIN = ("nobody would have to log in, or nobody could", "remove it")
 _OWNED = {
     "auto_increment_increment": _REPLICATION,

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, PlainValidator
 
+from holdfast.components.galera.parameter_risks import parameter_risks
 from holdfast.components.galera.parameters import fault_of, plain
 from holdfast.model.component import Context
 from holdfast.model.fields import size, size_form
@@ -96,10 +97,13 @@ def _parameters(layer: Layer) -> Iterator[Problem]:
             yield Problem(("layers", layer.name, "parameters", name), wrong.message, wrong.hint, wrong.on_key)
 
 
-def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
-    """Name a database of which nobody makes backups."""
-    what = "the database is in no backup: what somebody deletes is gone on all of its servers"
-    return () if spec.of_kind("backup") else (Finding(what, f"layers.{layer.name}", "add backup: {} under layers"),)
+def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Name harmful parameters, and a buffer pool that is too small."""
+    options = GaleraOptions.of(layer)
+    yield from parameter_risks(layer, options.parameters, options.writers == "all")
+    if max(map(options.memory_bytes, layer.hosts)) < 32 * 2**20:
+        what = f"with {options.buffer_pool}, nearly every query reads from disk, and large transactions fail"
+        yield Finding(what, f"layers.{layer.name}.buffer_pool", "write 256mb or more")
 
 
 def outage(context: Context, loss: Loss) -> Outage:

@@ -10,6 +10,7 @@ component = Component(
     name="gluster",
     purpose="keeps uploaded files, so that every server has them",
     kind="files",
+    aliases=("glusterfs", "nfs"),
     default=True,
     options=FolderOptions,
     place=place,

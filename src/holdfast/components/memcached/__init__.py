@@ -11,6 +11,7 @@ component = Component(
     name="memcached",
     purpose="a cache: keeps disposable data in memory, so that pages load faster",
     kind="cache",
+    aliases=("memcache",),
     vital=False,
     options=MemcachedOptions,
     declare=declare,

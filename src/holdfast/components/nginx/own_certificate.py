@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from holdfast.components.nginx.spec import NginxOptions, names_of
+from holdfast.model import key_files
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 
@@ -16,9 +17,16 @@ def files(layer: Layer) -> Mapping[str, str]:
 
 
 def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], now: datetime) -> tuple[Problem | Finding, ...]:
-    """Return what is wrong with the certificate and its key, or soon will be."""
+    """Return what is wrong with the certificate and the keys, or soon will be."""
+    announce, dns = NginxOptions.of(layer).announce, NginxOptions.of(layer).acme_dns
+    forms = {"acme_dns.key": key_files.TSIG if dns and dns.server else key_files.ANY}
+    if announce:
+        forms["announce.key"] = (
+            key_files.TSIG if announce.dns else key_files.TOKEN if announce.provider else key_files.ANY
+        )
+    keys = key_files.malformed(layer, texts, forms)
     if "certificate" not in texts:
-        return ()
+        return keys
     from holdfast.components.nginx.tls import faults
 
-    return faults(texts, layer, names_of(spec, layer), now)
+    return (*keys, *faults(texts, layer, names_of(spec, layer), now))

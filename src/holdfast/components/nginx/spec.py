@@ -1,21 +1,24 @@
 """Options of the edge layer and what can be wrong with them."""
 
 from collections.abc import Iterator
-from ipaddress import IPv4Address
+from ipaddress import ip_network
 from typing import Annotated, Literal
 
 from pydantic import Field
 
+from holdfast.model.command_checks import script_findings
 from holdfast.model.component import Context
 from holdfast.model.domains import covers, is_wildcard
 from holdfast.model.fields import Domain, Network, UrlPath
-from holdfast.model.floating_address import UNREACHABLE_HINT, is_reachable
+from holdfast.model.floating_address import vip_fault
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.spec import EntryOptions, Finding, Layer, Problem, Spec
 
 # Assumed, not measured: how soon a load balancer drops a dead host, with the check of docs/how-to/real-servers.md.
 BALANCER_S = 15.0
+# Top-level domains that exist in private networks only.
+_PRIVATE_DOMAINS = {"corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localhost", "test"}
 PROXY_HTTPS_PORT, PROXY_HTTP_PORT = 7443, 7080
 
 
@@ -98,18 +101,8 @@ def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
 
 
 def _address(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
-    vip = NginxOptions.of(layer).vip
-    if vip is None:
-        return ()
-    path = ("layers", layer.name, "vip")
-    address = IPv4Address(vip)
-    if not is_reachable(spec.by_site[0]):
-        return (Problem(path, f"vip {vip} lies outside the network {spec.network}", UNREACHABLE_HINT),)
-    if address in (spec.network.network_address, spec.network.broadcast_address):
-        return (Problem(path, f"vip {vip} is the network's own or broadcast address", "take an unused one"),)
-    owner = next((host.name for host in spec.hosts if vip in (host.address, host.public)), "")
-    message = f"vip {vip} is the address of host {owner}"
-    return (Problem(path, message, "the floating address must be one that no host owns"),) if owner else ()
+    wrong = vip_fault(spec.by_site[0])
+    return (Problem(("layers", layer.name, "vip"), *wrong),) if wrong else ()
 
 
 def _certificate(layer: Layer) -> Iterator[Problem]:
@@ -140,7 +133,7 @@ def _proxies(layer: Layer) -> Iterator[Problem]:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
-    """Name a single edge, several without an address that moves, and a name that no application has."""
+    """Name a single edge, several without an address that moves, and options that harm visitors."""
     hosts, options = layer.hosts, NginxOptions.of(layer)
     if len(hosts) == 1:
         yield Finding("one host is the edge: without it no visitor gets in", hosts[0], "add a second host")
@@ -152,6 +145,56 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         what = f"visitors of {options.server_name} get a 404: no application has this domain"
         remedy = "add it to the domains of an application, or leave server_name out"
         yield Finding(what, f"layers.{layer.name}.server_name", remedy)
+    for option, what, remedy in (*_unprotected(spec, layer), *_too_strict(options)):
+        yield Finding(what, f"layers.{layer.name}.{option}", remedy)
+    announce, dns = options.announce, options.acme_dns
+    scripts = {f"announce.{name}": getattr(announce, name, None) for name in ("command", "is_here", "dry_run")}
+    for option, script in (*scripts.items(), ("acme_dns.command", dns.command if dns else None)):
+        yield from script_findings(script or "", f"layers.{layer.name}.{option}")
+    if announce and announce.command and announce.command in (announce.dry_run, announce.is_here):
+        what = "dry_run or is_here is the same as command: every host that runs it takes the traffic"
+        yield Finding(what, f"layers.{layer.name}.announce", "give them a command that only reads")
+    for option in ("announce.command", "announce.is_here"):
+        if scripts[option] in ("true", "false", ":", "exit 0", "exit 1"):
+            what = "this never asks the provider, so traffic stays with a dead host"
+            yield Finding(what, f"layers.{layer.name}.{option}", "docs/how-to/announce.md has working commands")
+
+
+def _unprotected(spec: Spec, layer: Layer) -> Iterator[tuple[str, str, str]]:
+    """Yield option, harm and remedy where visitors lack encryption, or can pose as others."""
+    options = NginxOptions.of(layer)
+    if options.plain_http == "serve" and not options.http_proxies:
+        yield "plain_http", "the site also answers without encryption, logins included", "remove it"
+    for network in map(ip_network, options.trusted_proxies):
+        # The largest blocks of CDNs are smaller.
+        if network.prefixlen <= 8 and not network.is_private:
+            yield "trusted_proxies", f"anybody in {network} can forge a visitor's address", "name only your balancer"
+    for name in names_of(spec, layer) if options.acme and not options.acme_server else ():
+        top = name.rpartition(".")[2]
+        if top in _PRIVATE_DOMAINS or top == name or top.isdigit():
+            what = f"{name} is no public domain: Let's Encrypt will refuse the certificate"
+            yield "acme", what, "use public domains, or replace acme with certificate and key"
+    if options.acme.endswith(("@example.com", "@example.net", "@example.org")) and not options.acme_server:
+        yield "acme", "Let's Encrypt refuses example addresses", "give your own mail address"
+    if options.acme and not names_of(spec, layer):
+        yield "acme", "there is no name to get a certificate for", "give the application its domains"
+    if options.acme_server and not options.acme:
+        yield "acme_server", "this has no effect without acme", "add acme: YOUR MAIL"
+    elif "acme-staging" in options.acme_server:
+        yield "acme_server", "browsers do not trust the certificates of a staging server", "remove it to go live"
+
+
+def _too_strict(options: NginxOptions) -> Iterator[tuple[str, str, str]]:
+    """Yield option, harm and remedy for limits that ordinary visitors would hit."""
+    if options.requests_per_minute.get("/", 60) < 60:
+        what = "the limit for / counts every image and script: ordinary visitors get a 429"
+        yield "requests_per_minute", what, "limit only paths such as /login"
+    if options.connections_per_client < 50:
+        yield "connections_per_client", "one browser can exceed this, and gets a 429", "write 200 or more"
+    if options.read_timeout_s < 5:
+        yield "read_timeout_s", f"every page that takes over {options.read_timeout_s} s fails", "remove it"
+    if options.max_body_size.endswith("k") and int(options.max_body_size[:-1]) < 16:
+        yield "max_body_size", f"forms of more than {options.max_body_size} get a 413", "write 1m or more"
 
 
 def outage(context: Context, loss: Loss) -> Outage:

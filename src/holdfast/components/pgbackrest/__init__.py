@@ -4,7 +4,7 @@ from holdfast.components.pgbackrest.build import build, data, declare, history, 
 from holdfast.components.pgbackrest.faults import faults
 from holdfast.components.pgbackrest.inventory import inventory
 from holdfast.components.pgbackrest.probes import probes
-from holdfast.components.pgbackrest.spec import check, files, place, places, weaknesses
+from holdfast.components.pgbackrest.spec import check, examine, files, place, places, weaknesses
 from holdfast.components.pgbackrest.state import state_copies
 from holdfast.components.pgbackrest.tasks import back_up, dump, open_copy, prove, restore_part, start_due
 from holdfast.model.contract import BackupTasks, Component, Drills, Membership, Rules
@@ -22,7 +22,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    rules=Rules(check=check, weaknesses=weaknesses, files=files, not_in_lab=("to",)),
+    rules=Rules(check=check, weaknesses=weaknesses, files=files, examine=examine, not_in_lab=("to",)),
     membership=Membership(data=data, archives=places, history=history),
     backups=BackupTasks(
         inventory=inventory,

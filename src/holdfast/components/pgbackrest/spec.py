@@ -1,13 +1,23 @@
 """Options of the backup layer, and what can be wrong with them."""
 
+import re
 from collections.abc import Iterator, Mapping
+from datetime import datetime
 
-from holdfast.model import storage
+from holdfast.model import key_files, storage
 from holdfast.model.spec import Finding, Layer, Problem, Spec
 from holdfast.model.storage import BackupOptions, Repository, exposed_hosts, repositories
 
 # What the engine can number.
 MOST = 8
+# A mistake on Friday is noticed on Monday.
+WEEKEND_DAYS = 3
+_FORMS = {
+    "secret_key": key_files.TOKEN,
+    "ca": key_files.CERTIFICATE,
+    "key": key_files.SSH_KEY,
+    "known_hosts": key_files.KNOWN_HOSTS,
+}
 
 
 def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
@@ -65,9 +75,40 @@ def files(layer: Layer) -> Mapping[str, str]:
     }
 
 
+def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Finding, ...]:
+    """Name files that would not open their storage."""
+    return key_files.malformed(layer, texts, {option: _FORMS[option.rpartition(".")[2]] for option in texts})
+
+
+def _short_lived(spec: Spec, layer: Layer) -> Iterator[Finding]:
+    """Yield backups that may be gone when they are needed."""
+    options, where = BackupOptions.of(layer), f"layers.{layer.name}"
+    if int(options.keep[:-1]) < WEEKEND_DAYS:
+        what = f"backups reach back {options.keep} only: a mistake made on Friday cannot be undone on Monday"
+        yield Finding(what, f"{where}.keep", "keep them for 7d or more")
+    own = {"localhost", "127.0.0.1", spec.entry.vip or "localhost"}
+    own |= {name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name}
+    for each in options.to:
+        server = each.s3.endpoint if each.s3 else each.sftp.server if each.sftp else ""
+        if server.partition(":")[0] in own:
+            yield Finding(
+                f"{server} is in this cluster: those backups are not off-site",
+                f"{where}.to",
+                "name a server elsewhere",
+            )
+        if each.sftp and re.match("/(tmp|var/tmp|run|dev|proc|sys|etc|boot)(/|$)", each.sftp.path):
+            what = f"{each.sftp.path} is a temporary or system folder: backups are not safe there"
+            yield Finding(what, f"{where}.to", "give them a folder such as /srv/backups")
+
+
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name copies that one failure takes together, or one thief; and repositories that lead an attacker to data."""
     every, where = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
+    yield from _short_lived(spec, layer)
+    for name, query in BackupOptions.of(layer).check.items():
+        if not re.match(r"(?i)[\s(]*(select|with|table|values|show|--|/\*)", query):
+            what = "this is not a query that reads rows, so it cannot show that a restore worked"
+            yield Finding(what, f"layers.{layer.name}.check.{name}", "write one such as SELECT count(*) FROM orders")
     if exposed := ", ".join(sorted(exposed_hosts(spec).intersection(each.host for each in every))):
         what = f"root on {exposed} can take over the databases, which trust the hosts that keep their backups"
         yield Finding(what, where, "name only hosts with a database, hosts for backups alone, or off-site storage")

@@ -17,6 +17,7 @@ component = Component(
     name="postgres",
     purpose="the database",
     kind="database",
+    aliases=("postgresql", "pg", "pgsql", "psql", "patroni", "postgis"),
     default=True,
     several=True,
     options=PostgresOptions,

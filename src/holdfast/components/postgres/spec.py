@@ -1,5 +1,6 @@
 """The options of the database layer, and what is wrong or weak about them."""
 
+import math
 import re
 from collections.abc import Iterator
 from typing import Literal
@@ -8,6 +9,7 @@ from pydantic import Field
 
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, unknown
 from holdfast.components.postgres.parameter_checks import amount, fault_of, text_of
+from holdfast.components.postgres.parameter_risks import parameter_risks
 from holdfast.model.component import Context
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
 from holdfast.model.parameters import Scalar, Wrong
@@ -20,23 +22,21 @@ EARLY_FAILOVER_S, EARLY_HOSTS = 3.0, 3
 SHARED_BUFFERS = "256MB"
 
 # What this component or Patroni sets, by reason; and what rules it instead.
-_ADDRESSES = ("every member listens on its host's address", "addresses stand under hosts")
+_ADDRESSES = ("members and routers find each other by it", "remove it")
 _FILES = ("Patroni keeps this file itself", "remove it")
 _CERTIFICATES = ("the cluster's own certificates are used", "remove it")
 _DURABILITY = ("no commit may be lost in a failover", "durability stands under promises")
-_REPLICATION = (
-    "Patroni decides who follows whom, and from where",
-    "the number of replicas to wait for is sync_replicas",
-)
+_CRASH = ("without it a power cut corrupts the database", "remove it")
+_REPLICATION = ("Patroni decides who follows whom, and from where", "remove it")
 _OWNED = {
     "cluster_name": _ADDRESSES,
     "config_file": _FILES,
     "data_directory": _FILES,
     "external_pid_file": _FILES,
-    "fsync": _DURABILITY,
-    "full_page_writes": _DURABILITY,
+    "fsync": _CRASH,
+    "full_page_writes": _CRASH,
     "hba_file": _FILES,
-    "hot_standby": _REPLICATION,
+    "hot_standby": ("replicas must answer queries", "remove it"),
     "ident_file": _FILES,
     "listen_addresses": _ADDRESSES,
     "password_encryption": ("applications log in with SCRAM only", "remove it"),
@@ -44,10 +44,10 @@ _OWNED = {
     "primary_conninfo": _REPLICATION,
     "primary_slot_name": _REPLICATION,
     "synchronous_commit": _DURABILITY,
-    "synchronous_standby_names": _REPLICATION,
+    "synchronous_standby_names": (_REPLICATION[0], "the number of replicas to wait for is sync_replicas"),
     "unix_socket_directories": _ADDRESSES,
-    "wal_level": _REPLICATION,
-    "wal_log_hints": _REPLICATION,
+    "wal_level": ("replicas need replica, and logical replication is not supported", "remove it"),
+    "wal_log_hints": ("a former leader needs it to follow the new one", "remove it"),
 }
 # Patroni takes these only for a server that is made from a backup.
 _RECOVERY = re.compile("recovery_(end_command|min_apply_delay|target.*)|restore_command|archive_cleanup_command")
@@ -214,11 +214,18 @@ def outage(context: Context, loss: Loss) -> Outage:
 
 
 def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
+    """Name a risky durability, and harmful parameters."""
+    options = PostgresOptions.of(layer)
+    return (*_durability(spec, layer), *parameter_risks(layer, options.parameters, options.extensions))
+
+
+def _durability(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     """Name a durability that loses commits, or stops writes when one host dies."""
     promised = spec.promises
-    if promised.durability is Durability.PERFORMANCE and promised.rpo_s == 0:
+    if promised.durability is Durability.PERFORMANCE and len(layer.hosts) > 1:
         what = "durability performance acknowledges a commit before a replica has it: a failover may lose some"
-        return (Finding(what, "promises", "choose durability availability, or promise an rpo above 0"),)
+        beyond = f", and nothing keeps that within the rpo of {promised.rpo_s:g} s" * math.isfinite(promised.rpo_s)
+        return (Finding(what + beyond, "promises", "choose durability availability"),)
     spare = len(layer.hosts) - 1 - PostgresOptions.of(layer).sync_replicas
     if promised.durability is Durability.PROTECTION and spare < 1:
         what = "durability protection without a spare replica: losing any one database host stops all writes"

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from holdfast.model import key_files
 from holdfast.model.fields import Section, Server, matching
 from holdfast.model.monitoring import MonitoringOptions
 from holdfast.model.note import Note, Topic
@@ -99,8 +100,9 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
 
 
 def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:
-    """Refuse files that hold no address of a website."""
-    return tuple(
+    """Refuse files that hold no address of a website, and name those that hold more than their secret."""
+    forms = {option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts}
+    wrong = tuple(
         Problem(
             ("layers", layer.name, *(int(word) if word.isdigit() else word for word in option.split("."))),
             "there is no address in this file",
@@ -109,12 +111,16 @@ def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime)
         for option, text in texts.items()
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
     )
+    return wrong or key_files.malformed(layer, texts, forms)
 
 
-def weaknesses(_spec: Spec, layer: Layer) -> Iterator[Finding]:
+def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name what nobody would hear of."""
     options = MetricsOptions.of(layer)
-    if layer.hosts and not options.alerts:
+    if len(layer.hosts) == 1 < len(spec.hosts) and options.alerts and not options.heartbeat:
+        what = f"only {layer.hosts[0]} sends alerts: nobody is told when it dies"
+        yield Finding(what, f"layers.{layer.name}.hosts", "name two hosts")
+    elif layer.hosts and not options.alerts:
         where = f"layers.{layer.name}.alerts"
         yield Finding("nobody is told when something is wrong", where, "add alerts: [{mail: {…}}], or slack, teams")
     elif layer.hosts and not options.heartbeat:

@@ -10,6 +10,7 @@ component = Component(
     name="valkey",
     purpose="the cache",
     kind="cache",
+    aliases=("redis", "keydb", "sentinel"),
     default=True,
     several=True,
     options=ValkeyOptions,

@@ -1,0 +1,138 @@
+"""What the commands and schedules of an application show will go wrong."""
+
+import re
+from collections.abc import Iterator
+
+from holdfast.components.app.spec import AppOptions, port_of
+from holdfast.model.command_checks import command_findings, script_findings
+from holdfast.model.fields import seconds, shown
+from holdfast.model.spec import Finding, Layer
+
+# Patterns for the option and for its command, the harm, and the remedy.
+_MISTAKES = (
+    (
+        "command|workers.*",
+        r" --(daemon|daemonize|detach)( |$)|^(pm2|forever) start(?!.*--no-daemon)|gunicorn .*(?<= )-D( |$)",
+        "the program goes into the background, so systemd ends it and starts it again and again",
+        "run it in the foreground",
+    ),
+    (
+        "command",
+        r"manage\.py runserver|\bflask (.* )?run\b|artisan serve|\bphp -S"
+        r"|(npm run|yarn|next) dev\b|nodemon| --reload\b",
+        "this server is meant for development, not for visitors",
+        "use the production server of your framework: docs/how-to/another-app.md",
+    ),
+    (
+        "command",
+        r" (-b|-H|--bind|--host|--listen|--http)[ =](tcp://)?(127\.0\.0\.1|localhost|unix:)",
+        "the edge cannot reach a program that listens on localhost or a socket",
+        "have it listen on 0.0.0.0",
+    ),
+    (
+        "before_release|command",
+        r"migrate(:| )(fresh|refresh|reset)|db:(drop|reset|wipe|schema:load)|manage\.py flush|--force-reset|dropdb ",
+        "this empties the database, at every release",
+        "use the command that only applies new migrations",
+    ),
+    (
+        "command|workers.*",
+        r"^(/\S+/)?(true|false|echo .*|(ba)?sh|node|php|python3?)$",
+        "this ends at once, and is started again and again",
+        "give the command that keeps running",
+    ),
+    (
+        "before_release",
+        r"migrat.*(\|\| *(true|:|exit 0)|[^&]&)\s*$",
+        "a release goes live even if its migration fails",
+        "let the command end with the migration's exit code",
+    ),
+    (
+        "before_release|command",
+        r"\brm -\w*r\w* /(var/lib/app(-[\w-]+)?/?)?\*?( |$)",
+        "this deletes all of the application's files",
+        "name the folder that may go",
+    ),
+    (
+        ".*",
+        r"(curl|wget) [^|]*http://[^|]*\| *(ba)?sh\b",
+        "whoever is on the network path can change this script",
+        "put the script into the source",
+    ),
+    (
+        "build.*",
+        r"(manage\.py|artisan) migrate|db:migrate|alembic upgrade|migrate deploy",
+        "a build cannot reach the database",
+        "move the migration to before_release",
+    ),
+)
+_OUTSIDE_CONTAINERS = (
+    (
+        ".*",
+        r"(^|&& |; )(/\S+/)?(sudo|su|systemctl|service|docker(-compose)?|podman"
+        r"|apt(-get)?( -y)? (install|update)) ",
+        "this needs root, which the application's commands do not have",
+        "run the program itself; Debian packages go under packages, a container under image",
+    ),
+    (
+        ".*",
+        r"^(\S+ )?/(home|root|Users)/",
+        "the application cannot see home folders",
+        "put the program into its source",
+    ),
+)
+_LOCK_MAX_S = 600
+_PORT = re.compile(r" (?:--port[ =]|(?:-b|--bind|--listen|--http)[ =]\S*:|http\.server )(\d+)\b")
+_SCHEDULER = re.compile(r"celery .*(?<= )(beat|--beat|-B)( |$)|artisan schedule:work")
+
+
+def _values(number: str) -> str:
+    """Return the pattern of one field of a calendar event: any, or a list of numbers and ranges with steps."""
+    one = rf"({number})(\.\.({number}))?(/0*[1-9]\d*)?"
+    return rf"(\*|{one}(,{one})*)"
+
+
+# The calendar events of systemd.time(7).
+_DAY = "(mon(day)?|tue(sday)?|wed(nesday)?|thu(rsday)?|fri(day)?|sat(urday)?|sun(day)?)"
+_DATE = f"({_values('[0-9]{2,4}')}-)?{_values('0?[1-9]|1[0-2]')}[-~]{_values('0?[1-9]|[12][0-9]|3[01]')}"
+_TIME = f"{_values('[01]?[0-9]|2[0-3]')}(:{_values('[0-5]?[0-9]')}){{1,2}}"
+_CALENDAR = re.compile(
+    r"((minute|hour|dai|week|month|quarter|year|(semi-?)?annual)ly "
+    rf"|({_DAY}((,|\.\.|-){_DAY})*,? )?({_DATE} )?({_TIME} )?)((UTC|GMT|[CEMW]ET|[a-z]+/\S+) )?",
+    re.IGNORECASE,
+)
+
+
+def commands(options: AppOptions) -> dict[str, str]:
+    """Return the commands that no shell runs, by their options."""
+    found = {f"workers.{name}.command": each.command for name, each in options.workers.items()}
+    found |= {f"schedule.{name}.command": each.command for name, each in options.schedule.items()}
+    return {"command": options.command} | found
+
+
+def command_weaknesses(layer: Layer) -> Iterator[Finding]:
+    """Yield commands that will fail or do harm, and jobs that will never run."""
+    options, where = AppOptions.of(layer), f"layers.{layer.name}"
+    scripts = {f"build.{index}": each for index, each in enumerate(options.build)}
+    scripts["before_release"] = options.before_release
+    for option, line in (commands(options) | scripts).items():
+        yield from (script_findings if option in scripts else command_findings)(line, f"{where}.{option}")
+        for place, pattern, harm, remedy in _MISTAKES if options.image else (*_MISTAKES, *_OUTSIDE_CONTAINERS):
+            if re.fullmatch(place, option) and re.search(pattern, line):
+                yield Finding(harm, f"{where}.{option}", remedy)
+    if (ports := _PORT.findall(options.command)) and str(port_of(layer)) not in ports:
+        what = f"the command listens on port {ports[0]}, but requests go to {port_of(layer)}"
+        yield Finding(what, f"{where}.command", f"have it listen on {port_of(layer)}")
+    if seconds(options.longest_lock) > _LOCK_MAX_S:
+        what = f"a migration may block all customers for {options.longest_lock}"
+        yield Finding(what, f"{where}.longest_lock", "remove it once the migration that needs it is done")
+    for name, worker in options.workers.items():
+        if _SCHEDULER.search(worker.command) and not worker.single and len(layer.hosts) > 1:
+            what = f"every host runs this scheduler, so each task is started {len(layer.hosts)} times"
+            yield Finding(what, f"{where}.workers.{name}", "add single: true")
+    for name, job in options.schedule.items():
+        if not _CALENDAR.fullmatch(" ".join(job.at.split()) + " "):
+            what = f"systemd does not understand the time {shown(job.at)}: the job would never run"
+            yield Finding(
+                what, f"{where}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
+            )

@@ -1,0 +1,60 @@
+"""Whether the source of an application fits its options. For the code of a PHP site: `site_check`."""
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from holdfast.components.app.command_check import commands
+from holdfast.components.app.site_check import site_weaknesses
+from holdfast.components.app.spec import AppOptions
+from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
+from holdfast.model.fields import shown
+from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.tree import Tree
+
+_LOGIN_KEY = re.compile(
+    r"(?!(.*/)?(tests?|vendor)/)(.*/)?(id_(rsa|ecdsa|ed25519)|ssh_host_\w+_key|\.aws/credentials)"
+)
+# An interpreter and its script, unless that comes with the dependencies.
+_SCRIPT = re.compile(
+    r"(?:bash|node|perl|php|python3?|ruby|sh) (?:\./)?(?!vendor/|node_modules/)"
+    r"(\w[\w/.-]*\.(?:m?js|php|pl|py|rb|sh))(?!\S)"
+)
+
+
+def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
+    """Yield what the files of an application show will go wrong."""
+    options, where = AppOptions.of(layer), f"layers.{layer.name}"
+    of_code = tuple(site_weaknesses(spec, layer, tree))
+    yield from of_code
+    # A framework starts sessions in code that only the build fetches. WordPress keeps logins in cookies.
+    is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
+    is_told = any(each.what == LOCAL_SESSIONS for each in of_code)
+    if options.php and not (is_wordpress or is_told) and (remedy := session_remedy(spec, layer)):
+        yield Finding(LOCAL_SESSIONS, where, remedy)
+    if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
+        what = f"every release takes the private key {shown(key)} to the servers"
+        yield Finding(what, f"{where}.source", "move it out of the application's folder")
+    # A build may make any file.
+    if options.php and not options.build:
+        yield from _document_root(options, tree, f"{where}.php")
+    if not (options.build or options.image or "package.json" in tree.names):
+        for option, line in (commands(options) | {"before_release": options.before_release}).items():
+            if (found := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(found[1])):
+                what = f"{shown(options.source)} has no file {found[1]}"
+                yield Finding(what, f"{where}.{option}", "give the script's path within that folder")
+
+
+def _document_root(options: AppOptions, tree: Tree, where: str) -> Iterator[Finding]:
+    """Yield a document root that is missing, or that lies above the real one."""
+    indexes = (name for name in (*tree.names, *tree.links) if posixpath.basename(name) in ("index.php", "index.html"))
+    roots = sorted((posixpath.dirname(name) or "." for name in indexes), key=lambda each: (each.count("/"), each))
+    usual = [each for each in roots if each in ("public", "public_html", "htdocs", "web", "webroot", "www")]
+    remedy = f"write {(usual or roots)[0]}" if roots else "name the folder with index.php"
+    if options.php != "." and not tree.may_have(options.php):
+        version = "; php names the document root, not a version" * bool(re.fullmatch(r"[\d.]+", options.php))
+        yield Finding(f"{shown(options.source)} has no folder {options.php}{version}", where, remedy)
+    elif options.php in tree.names:
+        yield Finding(f"{options.php} is a file, but php names a folder", where, remedy)
+    elif options.php == "." and "." not in roots and usual:
+        yield Finding(f"the site is in {usual[0]}, but visitors can fetch the files above it, too", where, remedy)

@@ -1,0 +1,206 @@
+"""Weaknesses that belong to no engine: addresses, logins, promises, and secrets or packages in any layer."""
+
+import re
+from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Address, IPv4Network
+
+from holdfast.design.plain_secrets import has_secret, is_secret
+from holdfast.design.sites import SWITCH_S
+from holdfast.model.contract import Component
+from holdfast.model.grouping import grouped
+from holdfast.model.spec import Finding, Layer, Spec
+from holdfast.model.ssh_keys import NEW_KEY, RSA_BITS_MIN, is_weak
+
+# Few servers have more memory.
+_LARGE_GB = 256
+_LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
+# Patterns of packages, their harm, and the remedy.
+_PACKAGES = (
+    (
+        r"docker(\.io|-ce|-compose)?|containerd(\.io)?|lxd|incus",
+        "is of no use to an application, and its daemon would change the firewall",
+        "remove it; to run a container, give the application an image",
+    ),
+    ("ufw|firewalld|shorewall|(iptables|netfilter)-persistent", "competes with the cluster's firewall", "remove it"),
+    ("network-manager|connman|resolvconf|dnsmasq", "may take over the server's network settings", "remove it"),
+    (
+        "ntp|ntpsec|openntpd|systemd-timesyncd",
+        "conflicts with the cluster's time service",
+        "use time_servers instead",
+    ),
+    (
+        "postfix|sendmail(-bin)?|nullmailer|ssmtp|msmtp-mta",
+        "conflicts with the cluster's mail relay",
+        "name your mail service under mail instead",
+    ),
+    ("certbot|python3-certbot.*", "cannot give the edge its certificate", "set acme in the edge layer instead"),
+    (
+        "rabbitmq-server|mongodb.*-server|mosquitto|supervisor",
+        "will not run: services of an application's packages are kept off",
+        "run it under workers, or outside the cluster",
+    ),
+    (
+        "unattended-upgrades",
+        "knows nothing of the cluster, and could restart a service on all hosts at once",
+        "use patch.every instead",
+    ),
+    ("sysvinit-core|runit-init|linux-image-.*|grub-(pc|efi.*)", "changes how the server boots", "remove it"),
+    ("telnetd|rsh-server|vsftpd|proftpd.*", "is a login service that the firewall blocks", "remove it"),
+    (
+        r"(libapache2-mod-)?php(?!8\.4)\d(\.\d+)?(-.*)?",
+        "is not in Debian 13, which has PHP 8.4",
+        "leave the version out, as in php-gd; another version needs an image",
+    ),
+    (
+        r"python(2.*|3\.(?!13)\d+.*)?",
+        "is not in Debian 13, which has Python 3.13",
+        "use python3; another version needs an image",
+    ),
+    (
+        r"openjdk-(\d|1\d)-.*",
+        "is not in Debian 13, which has Java 21",
+        "use default-jre-headless; an older version needs an image",
+    ),
+)
+
+
+def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Iterator[Finding]:
+    """Yield these weaknesses of a valid spec, at both of its sites."""
+    for site in spec.by_site:
+        yield from _floating_address(site)
+    yield from _logins(spec)
+    yield from _zones(spec)
+    yield from _own_services(spec)
+    yield from _limits(spec)
+    for layer in spec.layers.values():
+        yield from _engine_files(layer, components)
+        for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
+            where = ".".join(("layers", layer.written, *path))
+            yield from _secret(layer, path, text, where)
+            if path[-1] in ("package", "packages", "build_packages"):
+                yield from _package(text, where, components)
+
+
+def _texts(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:
+    """Yield every text in nested options, with the keys that lead to it."""
+    if isinstance(value, str):
+        yield path, value
+    elif isinstance(value, Mapping):
+        for key, each in value.items():
+            yield from _texts(each, (*path, key))
+    elif isinstance(value, tuple):
+        for each in value:
+            yield from _texts(each, path)
+
+
+def _secret(layer: Layer, path: tuple[str, ...], text: str, where: str) -> Iterator[Finding]:
+    variable = path[-1] if path[0] == "environment" else ""
+    if not (has_secret(text) or is_secret(variable, text)):
+        return
+    command = f"holdfast secret set {variable or 'NAME'} --app {layer.name}"
+    if variable:
+        remedy = f"remove it; unless the cluster sets it, run {command}"
+    elif path[0] in ("announce", "acme_dns"):
+        remedy = 'put it into a file, name that under key, and read it from "$HOLDFAST_KEY_FILE"'
+    elif layer.kind == "app":
+        remedy = f"read it from a variable: {command}" + ", and list that under build_secrets" * (path[0] == "build")
+    else:
+        remedy = "remove it"
+    yield Finding("this looks like a secret in plain text: whoever can read this file has it", where, remedy)
+
+
+def _package(name: str, where: str, components: Mapping[str, Component]) -> Iterator[Finding]:
+    for pattern, harm, remedy in _PACKAGES:
+        if re.fullmatch(pattern, name):
+            yield Finding(f"{name} {harm}", where, remedy)
+    server = re.sub(r"^default-|-(server|\d+)$", "", name)
+    for engine in components.values():
+        if engine.kind in ("database", "cache") and server in (engine.name, *engine.aliases):
+            what = f"{name} is a server: as a mere package, it has no failover and no backup"
+            yield Finding(what, where, f"remove it, and use the layer {engine.kind}: {{engine: {engine.name}}}")
+        elif name == engine.name and "edge" in (engine.kind, engine.beside):
+            yield Finding(f"{name} is part of the edge, which Holdfast sets up itself", where, "remove it")
+
+
+def _floating_address(site: Spec) -> Iterator[Finding]:
+    entry = site.entry
+    if not entry.vip:
+        return
+    edge, vip = site.of_kind("edge")[0], IPv4Address(entry.vip)
+    where = f"sites.{site.site.name}.vip" if site.site and site.site.standby else f"layers.{edge.name}.vip"
+    if re.fullmatch(r"lo|(docker|podman|virbr|dummy|tun|wg|tailscale)\d+", entry.interface):
+        what = f"{entry.interface} cannot announce the floating address to the network that visitors come from"
+        yield Finding(what, f"layers.{edge.name}.interface", "remove it: the routes tell the right interface")
+    if entry.moved_by_provider or vip not in site.network:
+        return
+    if vip in (site.network[1], site.network[-2]):
+        what = f"{vip} is often the router's address: if it is, taking it cuts the whole network off"
+        yield Finding(what, where, "take an unused address", "warning" if vip == site.network[1] else "info")
+    subnets = grouped((IPv4Network(f"{site.host(name).address}/24", strict=False), name) for name in edge.hosts)
+    if len(subnets) > 1:
+        what = f"the edge hosts are in {' and '.join(map(str, subnets))}: the floating address cannot cross a router"
+        near = next((f": hosts: [{', '.join(own)}]" for subnet, own in subnets.items() if vip in subnet), "")
+        yield Finding(what, where, f"unless {site.network} is one subnet, keep the edge in that of {vip}{near}")
+
+
+def _zones(spec: Spec) -> Iterator[Finding]:
+    zones = sorted({host.zone for host in spec.hosts} - {host.name for host in spec.hosts})
+    for spellings in grouped((re.sub(r"(?<=\D)[ _-]", "", zone.lower()), zone) for zone in zones).values():
+        if spellings[1:]:
+            yield Finding("these count as different zones", ", ".join(spellings), "if they are one, spell them alike")
+
+
+def _engine_files(layer: Layer, components: Mapping[str, Component]) -> Iterator[Finding]:
+    """Yield settings of an application that lie in the folder of an engine."""
+    names = {name for each in components.values() if each.kind != layer.kind for name in (each.name, *each.aliases)}
+    for path in getattr(layer.options, "settings", ()):
+        if path.split("/")[2] in names:
+            what = f"{path} is among the files of a service that Holdfast configures"
+            yield Finding(what, f"layers.{layer.name}.settings", "remove it, and use the options of that layer")
+
+
+def _logins(spec: Spec) -> Iterator[Finding]:
+    for key, names in grouped((key, name) for name, key in spec.ssh.operators.items()).items():
+        if names[1:]:
+            what = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
+            yield Finding(what, "ssh.operators", "give each operator a key of their own")
+        if is_weak(key):
+            yield Finding(f"an RSA key under {RSA_BITS_MIN} bits is not safe", f"ssh.operators.{names[0]}", NEW_KEY)
+    for option in ("ssh", "host_key", "public"):
+        # Hosts behind one NAT share a public address, and are told apart by ssh.
+        hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
+        for value, names in grouped((getattr(host, option), host.name) for host in hosts).items():
+            if value and names[1:]:
+                what = f"they have the same value for {option}, so Holdfast cannot tell them apart"
+                yield Finding(what, ", ".join(names), "give each host its own")
+
+
+def _own_services(spec: Spec) -> Iterator[Finding]:
+    """Yield services that must be outside the cluster, and are not."""
+    if spec.mail and _LOCALHOST.fullmatch(spec.mail.endpoint[0]):
+        yield Finding("each host would pass mail to itself: none gets out", "mail.server", "name your mail service")
+    own = {
+        name: host.name for host in spec.hosts for name in (host.name, host.address, host.public, host.ssh) if name
+    }
+    for server in spec.time_servers:
+        if server in own or _LOCALHOST.fullmatch(server):
+            yield Finding(f"{server} is in this cluster, whose hosts do not serve time", "time_servers", "remove it")
+    if (jump := own.get(spec.ssh.jump.rpartition("@")[2].partition(":")[0])) and spec.hosts[1:]:
+        yield Finding(f"while {jump} is down, you reach no server", "ssh.jump", "use a jump host outside the cluster")
+
+
+def _limits(spec: Spec) -> Iterator[Finding]:
+    if spec.sites and spec.site_promises.rpo_s < 1:
+        what = "commits do not wait for the other site: any short delay between the two breaks this promise"
+        yield Finding(what, "promises.site.rpo", "promise 5s or more")
+    announce = spec.entry.announce
+    if spec.sites and announce and not announce.dns and announce.takes_s > spec.site_promises.rto_s:
+        what = f"the provider alone takes up to {announce.takes} to redirect visitors"
+        yield Finding(what, "promises.site.rto", f"promise {announce.takes_s + SWITCH_S:g}s or more")
+    for layer in spec.layers.values():
+        if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
+            what = f"this takes {size_gb} GB of memory on each of its hosts"
+            yield Finding(what, f"layers.{layer.written}", "check the unit, unless the servers have that much")
+    if spec.drills_allowed and spec.drills_stop_s < min(spec.promises.rto_s, 30):
+        what = "a drill may be stopped during a failover that keeps the promised rto"
+        yield Finding(what, "drills.stop_after", "remove it")

@@ -1,0 +1,57 @@
+"""What the user's key files must hold. A fault is a warning: an error would also block `status` or `restore`."""
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key, load_ssh_private_key
+
+from holdfast.model.spec import Finding, Layer
+
+
+@dataclass(frozen=True, slots=True)
+class Form:
+    """What a file must hold: in words, as a test of its text, and how to get such a file."""
+
+    what: str
+    fits: Callable[[str], object]
+    remedy: str
+
+
+def _is_open_private_key(text: str) -> bool:
+    load = load_ssh_private_key if "OPENSSH" in text else load_pem_private_key
+    try:
+        load(text.encode(), None)
+    except (TypeError, ValueError, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+ANY = Form("a key", bool, "put the key into it")
+PASSWORD = Form("just a password", re.compile(".+").fullmatch, "write it on one line, and nothing else")
+TOKEN = Form(
+    "just the secret",
+    re.compile(r"(?![A-Za-z_]+=[^=])[^\s\"']+").fullmatch,
+    "write it without a name, quotes or spaces",
+)
+TSIG = Form(
+    "a TSIG key", re.compile(r"(?s)\bkey\s.*\{(?=.*algorithm\s).*secret\s").search, "tsig-keygen writes such a file"
+)
+CERTIFICATE = Form("a certificate", re.compile("BEGIN CERTIFICATE").search, "it must be in the PEM format")
+SSH_KEY = Form("a private key without a passphrase", _is_open_private_key, "make one: ssh-keygen -t ed25519 -N ''")
+KNOWN_HOSTS = Form("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").search, "ssh-keyscan SERVER prints them")
+
+
+def malformed(layer: Layer, texts: Mapping[str, str], forms: Mapping[str, Form]) -> tuple[Finding, ...]:
+    """Return a finding for each file that lacks its form; texts and forms go by option. No text is repeated."""
+    found = ((option, form, texts[option].strip()) for option, form in forms.items() if option in texts)
+    return tuple(
+        Finding(
+            f"this file must hold {form.what}, but " + ("holds something else" if text else "is empty"),
+            f"layers.{layer.name}.{option}",
+            form.remedy,
+        )
+        for option, form, text in found
+        if not form.fits(text)
+    )
