@@ -17,8 +17,8 @@ LACKS = {
 }
 _EARLY = Note(
     Topic.RISKS,
-    f"PostgreSQL's failover in {EARLY_FAILOVER_S:g} s relies on early failover, a young part of Holdfast that has been "
-    f"tested in labs only. When it cannot act, a failover takes up to {HOST_DEATH_S:g} s.",
+    f"PostgreSQL's failover in {EARLY_FAILOVER_S:g} s relies on early failover, a young part of Holdfast that has "
+    f"been tested in labs only. When it cannot act, a failover takes up to {HOST_DEATH_S:g} s.",
 )
 _NOT_EARLY = Note(
     Topic.ARCHITECTURE,
