@@ -69,6 +69,7 @@ nav:
           - Mail: how-to/mail.md
           - PostgreSQL extensions: how-to/extensions.md
           - The sample shop: examples/shop/README.md
+      - Go live: how-to/go-live.md
   - Operate:
       - Protect your data:
           - Backups: how-to/backups.md
@@ -92,6 +93,10 @@ nav:
           - Drills: how-to/drills.md
           - Load tests: how-to/load-tests.md
           - Soak tests: how-to/soak.md
+  - Troubleshooting:
+      - By symptom: troubleshooting.md
+      - reference/alerts.md
+      - reference/warnings.md
   - How it works:
       - Failover: explanation/failover.md
       - Early failover: explanation/early-failover.md
@@ -108,8 +113,6 @@ nav:
       - reference/check.md
       - reference/answers.md
       - reference/databases.md
-      - reference/alerts.md
-      - reference/warnings.md
       - reference/faults.md
       - glossary.md
       - All components: reference/components.md

@@ -40,7 +40,8 @@ EXIT_MEANINGS = {
     Exit.OK: "done; healthy; nothing to report",
     Exit.ERROR: "invalid input, or an operation failed: the message says what, where and why",
     Exit.USAGE: "the command line itself is wrong",
-    Exit.DEGRADED: "the cluster is degraded or down, a host does not answer, or an audit found something",
+    Exit.DEGRADED: "the cluster is degraded or down, a host does not answer, "
+    "an audit found something, or `go-live` has an open item",
     Exit.UNSAFE: "safety is violated: two leaders, two holders of the address, an acknowledged write lost",
     Exit.UNKNOWN: "unknown: no host answers, or too little happened for a verdict",
     Exit.DRIFT: "servers differ: from what Holdfast left there (`diff`), or from the file (`plan --exit-code`)",

@@ -23,6 +23,7 @@ from holdfast.design.render import rendered
 from holdfast.model.errors import Exit
 from holdfast.model.member import Member
 from holdfast.model.probes import Output
+from holdfast.views.go_live import ITEMS
 from house import ROOT
 
 UPDATE = os.environ.get("UPDATE_DOCS") == "1"
@@ -76,6 +77,16 @@ def test_the_page_of_faults_is_fresh() -> None:
 
 def test_the_page_of_alerts_is_fresh() -> None:
     must_be_fresh(ROOT / "docs/reference/alerts.md", pages_of_alerts.alerts_page())
+
+
+def test_the_checklist_is_fresh() -> None:
+    page, mark = ROOT / "docs/how-to/go-live.md", "<!-- `make docs` writes the rest, from views/go_live.py. -->\n"
+    text = page.read_text().partition(mark)[0] + mark
+    for heading, is_judged in (("What the command checks", True), ("What only you can check", False)):
+        items = (each for each in ITEMS if bool(each.judge) == is_judged)
+        lines = (f"- **[{each.goal}]({each.page})** (`{each.name}`).\n  {each.remedy}\n" for each in items)
+        text += f"\n## {heading}\n\n{''.join(lines)}"
+    must_be_fresh(page, text)
 
 
 def test_every_exit_code_has_a_meaning() -> None:

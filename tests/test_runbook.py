@@ -32,7 +32,7 @@ def commands(markdown: str) -> list[str]:
     return [line for line in lines if line.startswith("holdfast ")]
 
 
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", [*PAGES, "how-to/go-live.md"])
 def test_every_command_parses(page: str) -> None:
     found = commands((DOCS / page).read_text())
     assert len(found) > 10

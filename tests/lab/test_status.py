@@ -37,6 +37,9 @@ def test_status_has_the_promised_keys(cluster: LabCluster) -> None:
     text = cluster.holdfast("status").stdout
     assert "HEALTHY" in text
     assert "\x1b" not in text
+    items = {each["name"]: each for each in cluster.data("go-live", expect=3)["items"]}
+    assert items["applied"]["result"] == "ok", items["applied"]
+    assert "browsers do not trust" in items["certificate"]["reason"]
 
 
 def test_pictures_and_history(cluster: LabCluster) -> None:

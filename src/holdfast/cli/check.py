@@ -35,13 +35,7 @@ def check(
     """Check a cluster file offline: errors, and what would be lost when a machine or zone dies."""
     design = open_design(file)
     spec = design.spec
-    first = design.at(spec.sites[0].name) if spec.sites else design
-    found = (
-        *weaknesses(file, spec),
-        *failure_findings(first),
-        *site_findings(design),
-        *source_findings(file, design),
-    )
+    found = findings(file, design)
     rows = explain(file) if show_all else ()
     data: dict[str, Any] = {
         "schema_version": 1,
@@ -54,6 +48,7 @@ def check(
         data["settings"] = as_json(rows)
         data["members"] = [member.name for member in design.members]
     if failures:
+        first = design.at(spec.sites[0].name) if spec.sites else design
         singles, doubles = (
             tuple(cost_of(first, each) for each in kind(first)) for kind in (single_failures, double_failures)
         )
@@ -68,6 +63,13 @@ def check(
     warn_of_untried(spec)
     size = f"{counted(len(design.members), 'member')} on {counted(len(spec.hosts), 'host')}"
     say(f"{file}: cluster {spec.name}, design {design.name}, {size}")
+
+
+def findings(file: Path, design: Design) -> tuple[Finding, ...]:
+    """Return every weakness of a cluster file and its applications."""
+    spec = design.spec
+    first = design.at(spec.sites[0].name) if spec.sites else design
+    return (*weaknesses(file, spec), *failure_findings(first), *site_findings(design), *source_findings(file, design))
 
 
 def source_findings(file: Path, design: Design) -> Iterator[Finding]:

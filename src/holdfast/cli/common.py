@@ -128,7 +128,7 @@ def cluster_of(
 
     Raises VaultError, and UsageError for unknown hosts, when none is left, or for a lab that would lead outside.
     """
-    if _is_lab(file):
+    if is_lab(file):
         refuse_exits(file, design.spec)
     known, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
@@ -208,13 +208,14 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     # The key of a lab is always on its list.
     listed = () if key == own and not spec.ssh.key else tuple(spec.ssh.operators.values())
     where = Address(host, server.address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
-    if _is_lab(file):
+    if is_lab(file):
         return replace(where, in_lab=True, name=server.public if reached_from_outside(folder) else "")
     user = spec.ssh.user if spec.ssh.names_user else ""
     return replace(where, user=user, name=server.ssh or server.public, jump=spec.ssh.jump, host_key=server.host_key)
 
 
-def _is_lab(file: Path) -> bool:
+def is_lab(file: Path) -> bool:
+    """Tell whether the hosts of a cluster file are lab machines."""
     return (file.resolve().parent / FOLDER / LAB_KEY_FILE).exists() or is_lab_copy(file)
 
 
@@ -223,7 +224,7 @@ def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
 
     Raises LabError for a lab that plays a provider, except in its outside.
     """
-    if not _is_lab(file) or reached_from_outside(file.resolve().parent):
+    if not is_lab(file) or reached_from_outside(file.resolve().parent):
         return ()
     named = (*(host.public for host in spec.hosts), *(site.entry.vip for site in spec.by_site))
     networks = [site.network for site in spec.by_site]

@@ -93,7 +93,7 @@ def command(words: str) -> Any:
 
 def _python_name(name: str) -> str:
     """Return how a verb is called in Python, which has some words for itself."""
-    return f"{name}_" if iskeyword(name) else name
+    return f"{name}_" if iskeyword(name) else name.replace("-", "_")
 
 
 def _function_command(words: str) -> Any:

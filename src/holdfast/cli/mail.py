@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, TypeVar
 
@@ -18,6 +18,7 @@ from holdfast.model.mail_queue import MailState
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.mail import Placed, Relays, relay_hosts
+from holdfast.runner.runs import recorded
 from holdfast.views.mail import mail_lines, readable_mail
 from holdfast.views.text import counted, joined
 
@@ -38,7 +39,12 @@ def mail_test(
         raise UsageError(f"{address!r} is not a mail address such as me@example.org")
     if not cluster.design.spec.mail:
         raise UsageError(f"{file} names no mail service: add mail with server and sender at its top, and apply")
-    results = _ask(cluster, lambda relays: relays.test(address))
+    with recorded(file, "mail test", cluster.design.digest):
+        _report_test(address, _ask(cluster, lambda relays: relays.test(address)))
+
+
+def _report_test(address: str, results: Mapping[str, str]) -> None:
+    """Say from which hosts the mail got out. Raises RunError with the reasons of the others."""
     if taken := [host for host, why in results.items() if not why]:
         say(
             f"the mail service accepted a mail from {joined(taken)}; look for it at {address}, in the spam folder too"

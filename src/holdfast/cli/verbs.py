@@ -129,6 +129,11 @@ VERBS = {
         "Vulnerabilities, open ports, readable secrets and logins: a report for your auditor.",
         ("holdfast audit", "holdfast audit --lists /media/usb/lists    # without the internet"),
     ),
+    "go-live": Verb(
+        LOOK,
+        "The checklist for going live: what is done, and what is still open.",
+        ("holdfast go-live", "holdfast go-live --skip operators    # you work alone"),
+    ),
     "console": Verb(LOOK, "Open the web console.", ("holdfast console",)),
     "alert": Verb(LOOK, "List the firing alerts, or send a test alert."),
     "alert list": Verb(

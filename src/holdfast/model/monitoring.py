@@ -47,6 +47,11 @@ class MonitoringOptions(Options):
         """Whether its alerts reach a person."""
         return False
 
+    @property
+    def has_heartbeat(self) -> bool:
+        """Whether a service outside notices when the monitoring itself is down."""
+        return False
+
 
 @dataclass(frozen=True, slots=True)
 class Chart:

@@ -198,10 +198,14 @@ async def list_backups(design: Design, fleet: Fleet, thorough: bool, folder: str
 
 def unlisted(design: Design, without: frozenset[str], found: Iterable[Backups]) -> list[str]:
     """Return the databases and files that `list_backups` should have named: never saved, or their listing failed."""
+    return sorted(expected_backups(design, without) - {each.database for each in found})
+
+
+def expected_backups(design: Design, without: frozenset[str]) -> set[str]:
+    """Return the databases and files that are to be backed up, as `list_backups` names them."""
     hosts = {each.name for each in design.spec.hosts} - without
     asked = (each for host in hosts for each in _inventories(design, host))
-    expected = {_layer(design, name) for each in asked for name in each.expected}
-    return sorted(expected - {each.database for each in found})
+    return {_layer(design, name) for each in asked for name in each.expected}
 
 
 def _inventories(design: Design, host: str, thorough: bool = False, folder: str = "") -> list[Inventory]:

@@ -57,6 +57,11 @@ class MetricsOptions(MonitoringOptions):
         """It does if the file names a receiver."""
         return bool(self.alerts)
 
+    @property
+    def has_heartbeat(self) -> bool:
+        """One does if the file names it."""
+        return bool(self.heartbeat)
+
 
 def files(layer: Layer) -> Mapping[str, str]:
     """Return the files of the user that hold addresses and passwords, by the path of their option."""

@@ -1,0 +1,366 @@
+"""The checklist for going live. The command and the page of the documentation both come from `ITEMS`."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import NamedTuple
+
+from rich.text import Text
+
+from holdfast.audit import tls
+from holdfast.audit.result import Severity
+from holdfast.design import cluster_status
+from holdfast.drills.record import Verdict
+from holdfast.model import canary
+from holdfast.model.backup import Backups
+from holdfast.model.backup_status import OVERDUE_AFTER_S
+from holdfast.model.errors import KnownError
+from holdfast.model.monitoring import MonitoringOptions
+from holdfast.runner.plan import Plan
+from holdfast.views.description.subject import Record, Subject
+from holdfast.views.page import BLANK, Line, Page, say
+from holdfast.views.text import clean, counted, listed, unique
+
+# An older test says little about today.
+MAX_AGE = timedelta(days=30)
+
+
+class Result(StrEnum):
+    """``UNKNOWN``: the question got no answer. ``MANUAL``: no program can answer it."""
+
+    OK = "ok"
+    SKIPPED = "skipped"
+    MANUAL = "manual"
+    UNKNOWN = "unknown"
+    OPEN = "open"
+
+
+class Outcome(NamedTuple):
+    """How an item stands, and why."""
+
+    result: Result
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What the items are judged by. The functions ask the servers, and raise KnownError if they get no answer."""
+
+    subject: Subject
+    now: datetime
+    status: Callable[[], cluster_status.Status]
+    plan: Callable[[], Plan]
+    backups: Callable[[], Collection[Backups]]
+    expected_backups: Callable[[], set[str]]
+    canaries: Callable[[], Collection[canary.Canary]]
+    handshakes: Callable[[], Collection[tls.Handshake]]
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """One line of the checklist. ``remedy``: Markdown; ``page``: its how-to; ``judge``: None for a manual one."""
+
+    name: str
+    goal: str
+    remedy: str
+    page: str
+    judge: Callable[[Facts], Outcome] | None = None
+
+
+def _outcome(faults: Iterable[str], doubts: Iterable[str] = ()) -> Outcome:
+    """Return open for any fault, else unknown for any doubt, else ok."""
+    for result, reasons in ((Result.OPEN, unique(faults)), (Result.UNKNOWN, unique(doubts))):
+        if reasons:
+            return Outcome(result, "; ".join(reasons))
+    return Outcome(Result.OK)
+
+
+def _require(is_met: bool, otherwise: str) -> Outcome:
+    return _outcome(() if is_met else (otherwise,))
+
+
+def _design(facts: Facts) -> Outcome:
+    return _outcome(each.what for each in facts.subject.findings if each.severity != "info")
+
+
+def _patching(facts: Facts) -> Outcome:
+    return _require(bool(facts.subject.spec.patch_every), "the file has no schedule")
+
+
+def _operators(facts: Facts) -> Outcome:
+    count = len(facts.subject.spec.ssh.operators)
+    return _require(count > 1, f"the file lists {counted(count, 'operator')}")
+
+
+def _heartbeat(facts: Facts) -> Outcome:
+    layers = facts.subject.spec.layers.values()
+    return _require(any(MonitoringOptions.of(each).has_heartbeat for each in layers), "the file has no heartbeat")
+
+
+def _applied(facts: Facts) -> Outcome:
+    plan = facts.plan()
+    pending = [] if plan.empty else [f"{counted(len(plan.changes) + len(plan.moves), 'change')} pending"]
+    unfinished = ["a command was interrupted"] if plan.unfinished else []
+    return _outcome(pending + unfinished, (f"{host} does not answer" for host in plan.unreachable))
+
+
+def _health(facts: Facts) -> Outcome:
+    status = facts.status()
+    if status.health != cluster_status.HEALTHY:
+        result = Result.UNKNOWN if status.health == cluster_status.UNKNOWN else Result.OPEN
+        return Outcome(result, cluster_status.what_is_wrong(status))
+    return _outcome(f"warning {code.name}" for _, reading in status.members for code in reading.warnings)
+
+
+def _certificate(facts: Facts) -> Outcome:
+    if facts.subject.spec.entry.balanced:
+        return Outcome(Result.MANUAL, "visitors come through a load balancer: open the site in a browser")
+    if not (found := facts.handshakes()):
+        return Outcome(Result.SKIPPED, "the cluster has no edge")
+    silent = (f"no handshake with {each.endpoint.host}: {each.error}" for each in found if each.error)
+    return _outcome((each.what for each in tls.judge(found, facts.now)), silent)
+
+
+_NO_STORAGE = Outcome(Result.OPEN, "the file names no off-site storage")
+
+
+def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
+    """Judge what each off-site storage has of every database, and of every application's files."""
+    if not facts.subject.offsite:
+        return _NO_STORAGE
+    faults, doubts, expected = list[str](), list[str](), facts.expected_backups()
+    for place in facts.subject.offsite:
+        found = [each for each in facts.backups() if each.place == place and each.database in expected]
+        faults += [f"{each.database} on {place}: {why}" for each in found if (why := fault(each))]
+        if missing := sorted(expected - {each.database for each in found}):
+            doubts.append(f"{place} lists no backup of {listed(missing)}")
+    return _outcome(faults, doubts)
+
+
+def _backup(facts: Facts) -> Outcome:
+    def fault(each: Backups) -> str:
+        if each.shortfall:
+            return each.shortfall
+        ended = each.backups[-1].ended
+        return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
+
+    return _off_site(facts, fault)
+
+
+def _restore(facts: Facts) -> Outcome:
+    untested = f"no test has passed within {MAX_AGE.days} days"
+    return _off_site(
+        facts, lambda each: each.problem if each.proven and facts.now - each.proven < MAX_AGE else untested
+    )
+
+
+def _ransomware(facts: Facts) -> Outcome:
+    if not facts.subject.offsite:
+        return _NO_STORAGE
+    answered = [each for each in facts.canaries() if each.verdict is not canary.Verdict.UNKNOWN]
+    untried = sorted(set(facts.subject.offsite) - {each.place for each in answered})
+    exposed = (f"{each.place}: {each.why}" for each in answered if each.verdict is not canary.Verdict.PROTECTED)
+    return _outcome(exposed, (f"{place} could not be tested" for place in untried))
+
+
+def _recent(facts: Facts) -> list[Record]:
+    return [each for each in facts.subject.records if facts.now - datetime.fromisoformat(each.run.begun) < MAX_AGE]
+
+
+def _tested(facts: Facts, command: str, judge: Callable[[Record], Outcome] = lambda _: Outcome(Result.OK)) -> Outcome:
+    """Judge the last run of a command. Any later change may have broken what it has shown."""
+    last = next((each for each in reversed(_recent(facts)) if each.run.command == command), None)
+    if last is None:
+        return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
+    if last.run.result != "done":
+        return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
+    if last.run.digest != facts.subject.design.digest:
+        return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
+    return judge(last)
+
+
+def _alerts(facts: Facts) -> Outcome:
+    if not facts.subject.alerts_somebody:
+        return Outcome(Result.OPEN, "the file names no receiver")
+    return _tested(facts, "alert test")
+
+
+def _mail(facts: Facts) -> Outcome:
+    if not facts.subject.spec.mail:
+        return Outcome(Result.MANUAL, "the file names no mail service; that is fine if no application needs one")
+    return _tested(facts, "mail test")
+
+
+def _audit(facts: Facts) -> Outcome:
+    def judge(last: Record) -> Outcome:
+        if not last.results:
+            return Outcome(Result.UNKNOWN, "this folder lacks the results of the last audit")
+        serious = (each for each in last.results["findings"] if Severity[each["severity"].upper()] > Severity.LOW)
+        return _outcome((each["what"] for each in serious), (each["why"] for each in last.results["unknown"]))
+
+    return _tested(facts, "audit", judge)
+
+
+def _drills(facts: Facts) -> Outcome:
+    last = {drill["name"]: drill["verdict"] for each in _recent(facts) for drill in each.results.get("drills", ())}
+    if not last:
+        return Outcome(Result.OPEN, f"no drill has run on these servers within {MAX_AGE.days} days")
+    return _outcome(
+        (f"{name} failed" for name, verdict in last.items() if verdict == Verdict.BROKEN),
+        (f"{name} was inconclusive" for name, verdict in last.items() if verdict != Verdict.KEPT),
+    )
+
+
+# In the order in which to work: what changes the cluster comes before the tests.
+ITEMS = (
+    Item(
+        "design",
+        "The design has no known weakness",
+        "`holdfast check` names a remedy for each.",
+        "real-servers.md",
+        _design,
+    ),
+    Item(
+        "patching",
+        "Security updates install themselves",
+        'Add `patch: {every: "Sun 03:00"}` to the cluster file.',
+        "patch.md",
+        _patching,
+    ),
+    Item(
+        "operators",
+        "A second operator can log in",
+        "List two people's keys under `ssh.operators`, and have the other one run `holdfast join`.",
+        "people.md",
+        _operators,
+    ),
+    Item(
+        "heartbeat",
+        "An outside service notices when all servers are down",
+        "Set `heartbeat` in the `metrics` layer.",
+        "alerts.md",
+        _heartbeat,
+    ),
+    Item(
+        "certificate",
+        "Browsers trust the certificate",
+        "Set `domains` and `acme`, or bring your own. Let's Encrypt needs DNS to point here, or `acme_dns`.",
+        "certificates.md",
+        _certificate,
+    ),
+    Item(
+        "backup",
+        "A recent backup is off-site",
+        "Name an `s3` or `sftp` storage under `to` in the `backup` layer, apply, and run `holdfast backup run`.",
+        "backups.md",
+        _backup,
+    ),
+    Item(
+        "restore",
+        "The off-site backup has passed a restore test",
+        "Run `holdfast backup prove` once for each repository: they take turns. Files are verified automatically.",
+        "backups.md",
+        _restore,
+    ),
+    Item(
+        "ransomware",
+        "An intruder cannot delete the off-site backup",
+        "Use S3 with versioning, and a key that cannot delete versions. With SFTP, turn on snapshots and skip this.",
+        "backups.md",
+        _ransomware,
+    ),
+    Item(
+        "drills",
+        "The cluster has survived a drill",
+        "Add `drills: {allowed: true}`, and run `holdfast prove` while there are no visitors yet.",
+        "drills.md",
+        _drills,
+    ),
+    Item("applied", "The servers match the cluster file", "Run `holdfast apply`.", "upgrade.md", _applied),
+    Item(
+        "health",
+        "The cluster is healthy, without warnings",
+        "`holdfast diagnose` says what to do.",
+        "../troubleshooting.md",
+        _health,
+    ),
+    Item(
+        "alerts",
+        "Receivers accept alerts",
+        "List them under `alerts` in the `metrics` layer, apply, and run `holdfast alert test`.",
+        "alerts.md",
+        _alerts,
+    ),
+    Item(
+        "mail",
+        "Applications can send mail",
+        "Name your service under `mail`, apply, and run `holdfast mail test me@example.org`.",
+        "mail.md",
+        _mail,
+    ),
+    Item(
+        "audit",
+        "The audit finds nothing serious",
+        "Run `holdfast audit`, and mend every finding above low.",
+        "audit.md",
+        _audit,
+    ),
+    Item(
+        "recovery-key",
+        "You can do without this computer",
+        "Write down what `holdfast state key` prints. Keep a copy of `cluster.yaml` and the files that it names.",
+        "people.md",
+    ),
+    Item(
+        "on-call",
+        "An alert wakes somebody who can act",
+        "Check that the test alert rings a phone, and that its owner can log in to your provider's console.",
+        "../troubleshooting.md",
+    ),
+    Item(
+        "capacity",
+        "The servers can carry your busiest hour",
+        "Compare it with what `holdfast load` measures, and leave room for a server that is down.",
+        "load-tests.md",
+    ),
+    Item(
+        "dns",
+        "Your domains lead to the cluster",
+        "Lower their TTL a day ahead. Point the A records here, and remove AAAA records of the old site.",
+        "move-in.md",
+    ),
+)
+Checklist = tuple[tuple[Item, Outcome], ...]
+
+
+def checklist(facts: Facts, skipped: Collection[str] = ()) -> Checklist:
+    """Return every item with its outcome. Nothing is asked for skipped ones."""
+    return tuple((each, Outcome(Result.SKIPPED) if each.name in skipped else _judged(each, facts)) for each in ITEMS)
+
+
+def _judged(item: Item, facts: Facts) -> Outcome:
+    try:
+        return item.judge(facts) if item.judge else Outcome(Result.MANUAL)
+    except KnownError as error:
+        return Outcome(Result.UNKNOWN, str(error))
+
+
+_STYLES = {Result.OK: "green", Result.MANUAL: "cyan", Result.UNKNOWN: "magenta", Result.OPEN: "bold red"}
+_INDENT = 9
+
+
+def checklist_lines(found: Checklist) -> Page:
+    """Return the items, each with what is left to do, and their tally."""
+    results = [outcome.result for _, outcome in found]
+    tally = ", ".join(f"{results.count(each)} {each}" for each in reversed(Result) if each in results)
+    return Page((*(line for each in found for line in _lines(*each)), BLANK, say((tally, "bold"))))
+
+
+def _lines(item: Item, outcome: Outcome) -> Iterator[Line]:
+    result = Text(outcome.result.ljust(_INDENT), _STYLES.get(outcome.result, "dim"))
+    yield say(result, (item.name, "bold"), f": {item.goal}", hang=_INDENT)
+    if outcome.reason:
+        yield say(clean(outcome.reason), indent=_INDENT)
+    if outcome.result in (Result.OPEN, Result.MANUAL):
+        yield say((f"→ {item.remedy}", "cyan"), indent=_INDENT, hang=2)
