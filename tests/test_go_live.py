@@ -175,7 +175,10 @@ def only(desk: Desk, *names: str) -> tuple[int, set[str]]:
 
 def test_the_command_answers_while_hosts_are_down(desk: Desk) -> None:
     desk.down = {"c"}
-    assert only(desk, "applied") == (Exit.DEGRADED, {"open"})
+    code, printed, _ = desk.holdfast("go-live", "--skip", "certificate", "--skip", "ransomware")
+    assert code == Exit.DEGRADED
+    assert "unknown  applied: The servers match the cluster file\n         c does not answer\n" in printed
+    assert "unknown  backup:" in printed, "these servers answer nonsense"
     desk.down = set("abc")
     assert only(desk, "health", "applied", "backup", "restore", "ransomware") == (Exit.UNKNOWN, {"unknown"})
     assert only(desk, "patching", "dns") == (Exit.OK, {"ok", "manual"})

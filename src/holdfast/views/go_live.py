@@ -344,6 +344,8 @@ def _judged(item: Item, facts: Facts) -> Outcome:
         return item.judge(facts) if item.judge else Outcome(Result.MANUAL)
     except KnownError as error:
         return Outcome(Result.UNKNOWN, str(error))
+    except ValueError as error:
+        return Outcome(Result.UNKNOWN, f"an answer cannot be read: {error}")
 
 
 _STYLES = {Result.OK: "green", Result.MANUAL: "cyan", Result.UNKNOWN: "magenta", Result.OPEN: "bold red"}
