@@ -87,7 +87,9 @@ def test_an_alert_leads_to_its_section(option: str, page: str | None) -> None:
     told = {rule["alert"]: rule["annotations"] for group in groups for rule in group["rules"] if "alert" in rule}
     assert told["HostDown"]["runbook"] == "holdfast runbook hostdown"
     assert told["HostDown"].get("runbook_url") == (page and f"{page}#hostdown")
-    assert told["MemberWarning"].get("runbook_url") == (page and page + "#{{ $labels.code | toLower }}")
+    assert told["MemberWarning"].get("runbook_url") == (
+        page and page + '#{{ or $labels.code "MemberWarning" | toLower }}'
+    )
     assert "runbook" not in told["Heartbeat"]
 
 

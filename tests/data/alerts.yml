@@ -106,7 +106,7 @@ tests:
               remedy: nothing is broken yet; holdfast status shows it too
           - exp_labels: {severity: warning, follows: "false", member: app, host: c}
             exp_annotations:
-              runbook: holdfast runbook certificate_expiring
+              runbook: holdfast runbook memberwarning
               what: "app on c: a job failed"
               remedy: nothing is broken yet; holdfast status shows it too
 

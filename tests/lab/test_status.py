@@ -1,6 +1,7 @@
 """What an operator sees: status, pictures, history; and what nobody may see: secrets."""
 
 import json
+import shlex
 import shutil
 import xml.etree.ElementTree as ElementTree
 from pathlib import Path
@@ -8,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.runner.vault import Vault
+from holdfast.views.runbook import sections
 from lab.cluster import KEPT_LAB, LabCluster
 from lab.measurements import Measured
+from test_runbook import commands
 
 pytestmark = pytest.mark.lab
 
@@ -40,6 +43,19 @@ def test_status_has_the_promised_keys(cluster: LabCluster) -> None:
     items = {each["name"]: each for each in cluster.data("go-live", expect=3)["items"]}
     assert items["applied"]["result"] == "ok", items["applied"]
     assert "browsers do not trust" in items["certificate"]["reason"]
+
+
+def test_the_commands_with_which_the_runbook_investigates_work(cluster: LabCluster) -> None:
+    for words in (
+        "pg_blocking_pids",
+        "pg_file_settings",
+        "config.yml list",
+        "top -b",
+        "tc qdisc'",
+        "nft list tables",
+    ):
+        (line,) = (each for each in commands("\n".join(sections().values())) if words in each)
+        assert cluster.holdfast(*shlex.split(line)[1:]).stdout
 
 
 def test_pictures_and_history(cluster: LabCluster) -> None:

@@ -38,7 +38,7 @@ class Alert:
     def topic(self) -> str:
         """A template for the anchor of its section in the runbook; "" if there is nothing to do."""
         if self.topic_label:
-            return f"{{{{ $labels.{self.topic_label} | toLower }}}}"
+            return f'{{{{ or $labels.{self.topic_label} "{self.name}" | toLower }}}}'
         return "" if self.remedy == NO_REMEDY else self.name.lower()
 
 

@@ -105,7 +105,7 @@
      "annotations": {
       "what": "{{ $labels.member }} on {{ $labels.host }}: {{ with query (printf \"holdfast_member_warning{host=%q,member=%q,code=%q}\" $labels.host $labels.member $labels.code) }}{{ . | first | label \"warning\" }}{{ end }}",
       "remedy": "nothing is broken yet; holdfast status shows it too",
-      "runbook": "holdfast runbook {{ $labels.code | toLower }}"
+      "runbook": "holdfast runbook {{ or $labels.code \"MemberWarning\" | toLower }}"
      }
     },
     {
