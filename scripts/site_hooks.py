@@ -23,6 +23,8 @@ PAGES_ELSEWHERE = ("*.md", "examples/*/*.md", "src/holdfast/components/*/README.
 CODE_OR_LINK = re.compile(r"^(`{3,})(?s:.*?)^\1$|`[^`]*`|\]\((?P<target>[^)\s#:]+)(?=[#)])", re.MULTILINE)
 # They mention every subject, and would bury the page that helps.
 NOT_SEARCHED = re.compile(r"CHANGELOG|long-tests|soak-matrix|examples/")
+# Whoever searches most likely wants to do something, and may be in a hurry.
+SEARCH_BOOSTS = {"troubleshooting.md": 4, "how-to": 2}
 # Browsers start no worker from a file, so search would need a web server. They do start one from a blob.
 WORKER_FROM_BLOB = """if (location.protocol === "file:")
   Worker = class extends Worker { constructor() { super(URL.createObjectURL(new Blob([%s]))) } }
@@ -106,7 +108,8 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
-    if NOT_SEARCHED.match(page.file.src_uri):
-        page.meta["search"] = {"exclude": True}
-    source = pages().get(page.file.src_uri)
+    name = page.file.src_uri
+    source = pages().get(name)
+    is_searched = source and not NOT_SEARCHED.match(name)
+    page.meta["search"] = {"exclude": not is_searched, "boost": SEARCH_BOOSTS.get(name.split("/")[0], 1)}
     return translated(markdown, source) if source else markdown
