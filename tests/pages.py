@@ -19,10 +19,12 @@ from holdfast.cli.verbs import CHANGE, FIRST, LOOK, PROVE, VERBS
 from holdfast.components import registry
 from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.planning import questions
+from holdfast.design.planning.choices import menu_lines
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.questions import read_answers
+from holdfast.design.planning.reading import in_words, understood
+from holdfast.design.planning.saved_answers import read_answers
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.model.component import Declaration
@@ -158,25 +160,26 @@ def answers_page() -> str:
     """Return docs/reference/answers.md."""
     intro = (
         "The questions of `holdfast init`. Answer them on the terminal, in `answers.yaml`, or as options "
-        "(`-a data=5GB`); the last three are not asked on the terminal. Values marked with * depend on earlier "
-        "answers. [How to plan](../how-to/plan.md) explains the result."
+        "(`-a data=5GB`); `servers` and `page_ms` are never asked. Values marked with * depend on other "
+        "answers. Where a question has choices, give a number, a name, or one of the examples beside it. "
+        "[How to plan](../how-to/plan.md) explains the result."
     )
-    usual = questions.understood({})
-    rows = [
-        f"| `{key}` | {it.text} | {it.examples} | {it.usual or questions.in_words(usual, key) + ' *'} |"
-        for key, it in questions.QUESTIONS.items()
-    ]
-    short = ", ".join(f"`{key}` (`{to}` in {unit}{per})" for key, (to, unit, per) in questions.SHORTHANDS.items())
-    table = ["| key | question | examples | if you don't say |", "|---|---|---|---|", *rows]
-    last = _wrapped(f"These keys carry their unit: {short}.")
-    return "\n".join(["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", *table, "", last, ""])
+    lines = ["| key | question | examples | if you don't say |", "|---|---|---|---|"]
+    for key, it in questions.QUESTIONS.items():
+        examples = "; ".join(filter(None, (f"[choices](#{key})" * bool(it.menu), it.examples)))
+        lines.append(f"| `{key}` | {it.text} | {examples} | {it.usual or in_words(understood({}), key) + ' *'} |")
+    for key, it in questions.QUESTIONS.items():
+        lines += ["", f"## {key}", "", "```text", *menu_lines(it.menu), "```"] * bool(it.menu)
+    return "\n".join(["# Answers for holdfast init", "", FRESH, "", _wrapped(intro), "", *lines, ""])
 
 
 def plan_page(answers: Path) -> str:
     """Return the plan that follows from a file with answers."""
     given, prices = read_answers(answers.read_text(), answers.name), read_prices()
     design = make_design(spec_of(propose(given, prices, answers.stem)[1]))
-    moves = {"app": move_of("app", (), given)}
+    moves = {
+        it.name: move_of(it.name, (), given if given.app_count == 1 else None) for it in design.spec.of_kind("app")
+    }
     text = description(Subject(design, weaknesses(design.spec), assess(given, prices, design), moves=moves), "DAY")
     # Date, digest and version would make the page stale with every commit.
     return re.sub("(?m)^DAY .*", FRESH, text)

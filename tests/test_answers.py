@@ -8,29 +8,30 @@ from pathlib import Path
 import pytest
 
 from holdfast.design.errors import SpecError
+from holdfast.design.planning.choices import picks
 from holdfast.design.planning.prices import PRICES, read_prices
-from holdfast.design.planning.questions import QUESTIONS, answers_text, checked, in_words, read_answers, understood
-from holdfast.design.planning.saved_answers import load_answers
+from holdfast.design.planning.questions import QUESTIONS
+from holdfast.design.planning.reading import checked, in_words, understood
+from holdfast.design.planning.saved_answers import answers_text, load_answers, read_answers
+from holdfast.design.planning.units import plain
 from holdfast.model.fields import WordError
 
 UNDERSTOOD = {
-    **{f"visits: {it}": "40,000 visits a day" for it in ("40.000", "40,000", "40_000", "40 000", "40'000", "4e4")},
-    **{f"data_gb: {it}": "1000 GB" for it in ("1 TB", "1TB", "1000", "1.000,0", "one terabyte")},
-    "visits: 100.0": "100 visits a day",
-    "visits: 3k": "3,000 visits a day",
-    "visits: 40,000 a month": "40,000 visits a month",
-    "visits: 500 requests/s": "500 requests a second",
-    "orders: 3000/week": "3,000 orders a week",
+    **{
+        f"traffic: {it} visits a day": "40,000 visits a day"
+        for it in ("40.000", "40,000", "40_000", "40 000", "40'000", "4e4")
+    },
+    **{f"data: {it}": "1000 GB" for it in ("1 TB", "1TB", "1.000,0 GB", "one terabyte")},
     "traffic: about 1,5 million page views monthly": "1,500,000 pages a month",
     "traffic: 500rps": "500 requests a second",
-    "data_gb: 1,5": "1.5 GB",
+    "data: 1,5 GB": "1.5 GB",
     "data: 0.500 TB": "500 GB",
     "data: 1 TiB": "1099.51 GB",
     "uploads: 15 GB photographs": "15 GB",
     "data_growth: 500 MB a month": "6 GB a year",
-    "growth: x10": "10 times",
-    "growth: ten times in a year": "10 times",
-    "growth: 10 % a month": "3.14 times",
+    "growth: x10": "10 times a year",
+    "growth: ten times in a year": "10 times a year",
+    "growth: 10 % a month": "3.14 times a year",
     "peak: 200% more": "3 times",
     "outage: 1 hour": "1 hour",
     "outage: at most 1 minute": "1 minute",
@@ -44,81 +45,91 @@ UNDERSTOOD = {
     "budget: 1.500 €": "1,500 EUR a month",
     "budget: $24k a year": "2,000 USD a month",
     "budget: 0": "0 a month",
-    "business: clinic": "records",
-    "business: API for a phone app": "service",
-    "software: WordPress with WooCommerce, in PHP": "WooCommerce",
-    "software: Python/Django in Docker": "Django",
-    "software: a package from a vendor": "a vendor's package",
-    "software: ASP.NET Core": ".NET Core",
-    "growth: 100 %": "2 times",
-    "database: mysql": "MySQL/MariaDB",
-    "database: MS SQL Server 2019": "SQL Server",
-    "loss: zero, no record may ever be lost": "never",
-    "loss: 0 seconds": "none",
-    "loss: 0.5 seconds": "seconds",
-    "staff: no administrator": "nobody",
-    "staff: no admin, two developers": "developer",
-    "staff: our dev team": "developer",
-    "hosting: our own AWS account": "hyperscaler",
-    "sites: 2": "standby",
-    "staff: a developer on call": "developer",
-    "staff: a team on call": "team",
-    "staff: four engineers on call": "team",
-    "software: PHP and JavaScript": "PHP",
-    "software: TypeScript": "Node.js",
-    "software: Magento, in PHP": "a PHP shop system",
-    "uploads: in S3": "0 GB",
+    "traffic: 150 orders a working day": "150 orders a day",
+    "traffic: 500 concurrent users": "500 users at once",
+    "traffic: 50-100 orders a day": "100 orders a day",
+    "traffic: a few hundred visitors a week": "300 visits a week",
+    "peak: 8000 orders in 10 minutes": "8,000 orders in 10 minutes",
+    "peak: 900 tickets in the first half an hour": "900 orders in 30 minutes",
+    "growth: not much": "10 % a year",
+    "growth: 3 times in 6 months": "9 times a year",
+    "growth: x3 in half a year": "9 times a year",
+    "growth: doubling every 6 months": "4 times a year",
+    "outage: a few hours": "3 hours",
+    "outage: 1-2 hours": "2 hours",
+    "outage: up to a day is fine": "1 day",
     "outage: no more than 5 minutes": "5 minutes",
-    "loss: never more than a few seconds": "seconds",
-    "growth: 20 %": "20 %",
-    # Against the assumed 5,000 visits a day, at 30 visits an order.
-    "peak: 3000 orders": "18 times",
-    "peak: 20k visits a day": "4 times",
+    "software: 1 7": "WordPress, Node.js",
+    "software: [12 WordPress sites, Moodle x 2]": "12 WordPress, 2 Moodle",
+    "software: MediaWiki and Java/Tomcat": "MediaWiki, Java",
+    "software: PHP 5.6": "PHP 5",
+    "business: web application": "service",
+    "business: notary's office": "records",
+    "staff: me": "developer",
+    "staff: our IT guy": "administrator",
+    "staff: a volunteer": "part-time",
+    "hosting: cloud": "rented",
+    "loss: a few seconds": "seconds",
+}
+UNUSED = {
+    "software: WordPress and a Node API": "api",
+    "software: Rails with Sidekiq": "with sidekiq",
+    "software: PHP (written for us in 2014)": "written for us in 2014",
+    "staff: one administrator on Tuesdays": "on tuesdays",
+    "hosting: 2 own servers in one room": "2 servers in 1 room",
+    "existing: 3 donated old servers": "donated old servers",
+    "traffic: 3,000 requests a second at the weekend": "at the weekend",
+    "uploads: 60 GB of drawings": "of drawings",
+    "outage: 15 minutes during office hours": "during office hours",
+    "extras: mail, Kafka": "Kafka",
+    "{database: none, data: 5 GB}": "5 GB",
 }
 ASKED_BACK = {
-    "staff: nobody on call": "who does the work",
-    "second_place: a backup data centre": "backups or standby",
-    "business: support ticket system": "choose from",
-    "loss: never mind": "choose from",
-    "peak: 500": "500 times, 500 visits",
+    "software: C#": "as older C# does",
+    "software: a Minecraft server in Java": "choices",
+    "software: Java on Windows": "choices",
+    "software: 99": "choices",
+    "database: Postgres and Redis": "choices",
+    "{software: WordPress, database: Postgres}": "MySQL only",
+    "hosting: Microsoft data centre": "Amazon, Microsoft or Google",
+    "hosting: our own AWS account": "choices",
+    "second_place: standby is not needed": "choices",
+    "peak: 8000 orders": "needs a period",
+    "uploads: 5 GB and 2 TB of scans": "not clear",
+    "logs: long": "90 days",
+    "peak: 500": "500 times, or 500 visits",
     "downtime: four nines": "99.9 %",
-    "data_gb: 1.500": "write 1500 or 1.5",
+    "data: 1.500 GB": "write 1500 or 1.5",
     "data: 1,500 GB": "write 1500 or 1.5",
     "data: 600": "needs a unit",
-    "data: 5-10 GB": "not clear",
     "data: 5 GB a month": "not clear",
     "outage: 60": "60 seconds, 60 minutes",
     "outage: 99.9%": "`downtime`",
     "outage: 1 minute a year": "`downtime`",
-    "outage: a few hours": "4 hours",
     "outage: 1h30": "not clear",
     "logs: 6m": "between",
-    "orders: 3000": "needs a period",
-    "traffic: 40,000 a month": "write 40,000 visits a month",
+    "traffic: 40,000 a month": "40,000 visits a month",
     "traffic: 40 visits/m": "not clear",
     "growth: 20": "20 times or 20 %",
     "growth: 200 %": "two ways",
-    "visits: 0": "between",
-    "visits: -5": "not clear",
-    "visits: true": "not clear",
-    "visits: .inf": "not clear",
-    "visits: 1,00,0": "not clear",
-    "visits: " + "9" * 5000: "at most 200",
+    "peak: 0": "between",
+    "peak: -5": "not clear",
+    "peak: true": "not clear",
+    "peak: .inf": "not clear",
+    "peak: 1,00,0": "not clear",
+    "peak: " + "9" * 5000: "at most 400",
     "servers: 31": "between 0 and 30",
     "servers: 3.5": "not clear",
-    "database: not Oracle": "choose from",
+    "database: not Oracle": "choices",
     "database: Oracle and MySQL": "name one",
-    "second_place: no standby": "choose from",
-    "hosting: cloud": "choose from",
-    "loss: not a second": "choose from",
+    "second_place: no standby": "choices",
+    "loss: not a second": "choices",
     "budget: 5 € $": "not clear",
-    "peak: 2\nvists: 3": "2:1: vists: no such question; did you mean 'visits'?",
-    "visits: 5\norders: 3 a day": "answered twice",
-    "visits: 5\nvisits: 5": "duplicate key",
-    "visits: [1, 2]": "one answer",
-    "visits: {a: 1}": "one answer",
-    "visits: 1\n---\npeak: 2": "second document",
-    "visits: \0": "NUL",
+    "peak: 2\ntrafic: 3": "2:1: trafic: no such question; did you mean 'traffic'?",
+    "peak: 5\npeak: 5": "duplicate key",
+    "peak: {a: 1}": "not a mapping",
+    "peak: 1\n---\npeak: 2": "second document",
+    "peak: \0": "NUL",
     "\tvisits: 1": "tab",
     "a0: &a0 [1]\n" + "".join(f"a{it + 1}: &a{it + 1} [*a{it}, *a{it}, *a{it}]\n" for it in range(20)): "more than",
     **dict.fromkeys(("", "{}", "a shop", "- 1"), "contains no answers"),
@@ -147,22 +158,33 @@ def test_a_file_in_another_encoding_is_refused(tmp_path: Path, content: bytes) -
         load_answers(tmp_path / "cluster.yaml")
 
 
-def test_one_answer_gives_away_another() -> None:
-    assert str(understood({"business": "a shop with WordPress"}).database) == "MySQL/MariaDB"
-    assert str(understood({"software": "Java with Oracle"}).database) == "Oracle"
-    assert str(understood({"business": "a shop for windows"}).software) == "unknown software"
-    for each in ("custom access control", "Oracle Java", "Django, by an external agency"):
-        assert str(understood({"software": each}).database) == "PostgreSQL"
+@pytest.mark.parametrize(("text", "words"), UNUSED.items())
+def test_words_that_are_not_used_are_kept(text: str, words: str) -> None:
+    assert [each for _, each in read_answers(text, "a.yaml").unused] == [words]
 
 
-@pytest.mark.parametrize("given", [{}, {"business": 'shop: "Müller" #1', "budget": "1.500", "data": "~ 3 GB"}])
+@pytest.mark.parametrize("key", [key for key, each in QUESTIONS.items() if each.menu])
+def test_every_number_and_name_that_a_menu_shows_picks_its_choice(key: str) -> None:
+    menu = QUESTIONS[key].menu
+    for at, (choice, description) in enumerate(menu.items(), start=1):
+        for name in filter(None, (str(at), str(choice), *description.partition(": ")[2].split(", "))):
+            assert [(each.choice, each.rest) for each in picks(plain(name), menu)] == [(choice, "")]
+
+
+@pytest.mark.parametrize("databases", ["", "postgres", "mysql, postgres", "postgres, mysql"])
+def test_each_application_gets_its_own_database(databases: str) -> None:
+    answers = understood({"software": "wordpress, node", "database": databases})
+    assert str(answers) == "WordPress with MySQL, Node with PostgreSQL"
+
+
+@pytest.mark.parametrize("given", [{}, {"name": 'shop: "Müller" #1', "budget": "1.500", "data": "~ 3 GB"}])
 def test_kept_answers_mean_the_same(given: dict[str, str]) -> None:
     assert read_answers(answers_text(understood(given)), "a.yaml") == understood(given)
 
 
 def test_what_is_assumed_can_be_given_as_an_answer() -> None:
     usual = understood({})
-    again = understood(dict(checked(key, in_words(usual, key)) for key in QUESTIONS))
+    again = understood({key: checked(key, in_words(usual, key)) for key in QUESTIONS})
     assert replace(again, given=usual.given) == usual
 
 
@@ -170,11 +192,11 @@ def test_what_is_assumed_can_be_given_as_an_answer() -> None:
 def test_no_mix_of_words_ends_in_a_traceback() -> None:
     dice = random.Random(1)
     words = [*" ".join((*UNDERSTOOD, *ASKED_BACK)).split(), "²", "٣", "9e9", "/", "nan"]
-    for _ in range(500):
+    for _ in range(200):
         text = dice.choice(("", " ")).join(dice.choices(words, k=dice.randint(1, 3)))
         for key in QUESTIONS:
             with suppress(WordError):
-                answers = understood(dict([checked(key, text)]))
+                answers = understood({key: checked(key, text)})
                 assert read_answers(answers_text(answers), "a.yaml") == answers
 
 

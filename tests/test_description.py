@@ -14,7 +14,7 @@ from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
-from holdfast.design.planning.questions import read_answers
+from holdfast.design.planning.saved_answers import read_answers
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding
@@ -288,7 +288,7 @@ def test_what_others_must_do_in_a_failover_is_named() -> None:
     assert "somebody must change DNS by hand" in document("sites")
     text = document("provider", "hosting: rented")
     assert "provider moves the address within 15 s" in text
-    assert "Which load balancer?" not in text
+    assert "How do visitors get in?" not in text
 
 
 def test_the_weaknesses_of_two_sites_are_in_the_document() -> None:
@@ -310,17 +310,19 @@ def test_every_server_that_reaches_the_database_is_named_as_a_way_in() -> None:
 
 def test_the_address_of_a_lab_does_not_meet_a_goal_for_a_provider() -> None:
     text = document("lab", "{hosting: rented, outage: 10 s}")
-    assert "within 3 s. Behind your provider's load balancer, allow 15 s" in text
+    assert "within 3 s. At your provider, allow 15 s" in text
     assert row(text, "Outage when.*")[1:] == ["up to 15 s", "✗ MISSED"]
 
 
 def test_the_first_pages_say_what_was_guessed() -> None:
-    assert "had to guess the software, the kind of database" in document("usual", "peak: 2").partition("## 1.")[0]
-    assert "provisional" not in document("galera", "{software: wordpress, visits: 9, data: 1 GB, uploads: 1 GB}")
+    text = document("usual", "{software: Rails with Sidekiq, notes: needs SAML}").partition("## 1.")[0]
+    questions = text.partition("## Open questions")[2]
+    assert "provisional" in text
+    assert all(each in questions for each in ("with sidekiq", "needs SAML", "database: PostgreSQL", "logs: 30 days"))
 
 
 def test_a_site_without_data_hears_nothing_of_losing_it() -> None:
-    text = document("no database", "{database: none, uploads: none, visits: 20}")
+    text = document("no database", "{database: none, uploads: none, traffic: 20 visits a day}")
     assert not re.search("latest changes|Replicas|for databases|writes to|How large is the| 0%", text)
 
 

@@ -1,34 +1,45 @@
 """From answers to servers: figures that can be checked by hand, and customers who get a plan or a refusal."""
 
 import io
+import random
+import re
+import shlex
 from math import prod
 from pathlib import Path
 
 import pytest
 
 from clikit import Desk
-from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.load import load
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.questions import understood
+from holdfast.design.planning.reading import understood
 from holdfast.design.planning.size import load_of, sizes_of
-from holdfast.design.planning.software import SOFTWARE, WINDOWS
+from holdfast.design.planning.software import SOFTWARE
 from holdfast.model.errors import Exit
+from holdfast.views.description.proposal import capacity
 from house import ROOT
 
 PRICES = read_prices()
 EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"})
 FILE = Path("cluster.yaml")
+PRIVATE = "10.0.0.2 10.0.0.3 10.0.0.4"
+PUBLIC = "--public 198.51.100.1 --public 198.51.100.2 --public 198.51.100.3"
 CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
-    "bakery": (Exit.UNFIT, "you have nobody", "Closest to your goals: managed hosting"),
-    "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "a year, and your limit is 1 minute"),
-    "startup": (Exit.OK, "7,500 requests a second", "3 database servers", "For today's, a cluster of 3"),
-    "newspaper": (Exit.OK, "page cache", "no longer in the browser"),
-    "school": (Exit.OK, "You may not need Holdfast: server + warm spare"),
-    "club": (Exit.UNFIT, "your budget is 30 EUR", "Closest to your goals: managed hosting"),
+    "agency": (Exit.OK, "25 WordPress", "`mutual_trust`", "Floating IP"),
+    "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
+    "club": (Exit.OK, "A single server meets", "You may not need Holdfast: shared hosting"),
+    "game": (Exit.UNFIT, "next 3 months", '"at the weekend"'),
+    "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "accept more downtime"),
+    "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
+    "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
+    "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "-a software=WordPress"),
+    "parts": (Exit.OK, "need 2 more", "PHP 8.4"),
+    "school": (Exit.UNFIT, "need 2 more", "your budget is 250 EUR"),
+    "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
+    "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "waiting room"),
 }
 
 
@@ -48,7 +59,7 @@ def play(desk: Desk, customer: str, *words: str) -> tuple[int, str, str]:
 
 def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
     # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
-    found = load_of(understood({"traffic": "1000 orders a day", "growth": "twice"}))
+    found = load_of(understood({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
     assert (found.today_per_s, found.planned_per_s) == pytest.approx((48, 96))
 
 
@@ -61,12 +72,12 @@ def test_the_printed_factors_give_the_load(traffic: str) -> None:
 
 @pytest.mark.slow
 def test_an_assumed_goal_does_not_sell_a_cluster(desk: Desk) -> None:
-    assert "You may not need Holdfast: managed hosting" in play(desk, "bakery", "-a", "staff=agency")[1]
+    assert "You may not need Holdfast: shared hosting" in play(desk, "club")[1]
     assert "You may not need" not in desk.holdfast("init", "-a", "loss=none")[1]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("hosting", "outage_s"), [("rented", 15), ("own", 8)])
+@pytest.mark.parametrize(("hosting", "outage_s"), [("rented", 15), ("own", 8), ("hetzner", 18), ("vps", 180)])
 def test_the_written_file_is_judged_as_it_was_proposed(hosting: str, outage_s: float) -> None:
     answers = understood({"software": "wordpress", "hosting": hosting})
     found, text = propose(answers, PRICES, "blog")
@@ -85,13 +96,15 @@ def test_more_servers_do_not_relieve_the_leader() -> None:
 
 def test_a_disk_has_room_for_all_that_its_server_keeps() -> None:
     answers = understood({"data": "70 GB", "data_growth": "10 GB", "uploads": "50 GB", "uploads_growth": "none"})
-    # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548.
-    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].disk_gb == 560
+    # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548 of 685.
+    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].disk_gb == 700
 
 
 def test_logs_get_room_for_as_long_as_they_are_kept() -> None:
     # 744,000 lines a day, 50 bytes each.
-    assert load_of(understood({"logs": "10 years"})).logs_gb == 140
+    assert (
+        load_of(understood({"business": "shop", "traffic": "5000 visits a day", "logs": "10 years"})).logs_gb == 140
+    )
 
 
 @pytest.mark.slow
@@ -100,20 +113,101 @@ def test_a_customer_gets_a_sound_file_or_a_refusal(desk: Desk, customer: str) ->
     expected, *sentences = CUSTOMERS[customer]
     code, printed, _ = play(desk, customer)
     assert (code, [each for each in sentences if each not in printed]) == (expected, [])
-    assert printed.count(": survives") >= 3
     assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else not FILE.exists()
     assert desk.holdfast("init")[:2] == (code, printed)
+    follow_remedies(desk, printed)
+
+
+def follow_remedies(desk: Desk, printed: str) -> None:
+    """Each one that was printed must lead to the cluster and the price that it names."""
+    answers = Path("answers.yaml").read_text()
+    remedies = re.findall(r"That gives a (.+?), for (about .+? a month): `(.+?)`", printed)
+    assert len(remedies) == printed.count("`-a ")
+    for cluster, price, options in remedies:
+        Path("answers.yaml").write_text(answers)
+        code, plan, _ = desk.holdfast("init", *shlex.split(options))
+        assert (code, f"A {cluster} meets your goals on paper, for {price}" in plan) == (Exit.OK, True), options
+        assert desk.holdfast("check")[0] == Exit.OK
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("customer", ["payroll", "wholesaler"])
-def test_two_places_are_offered_if_every_layer_can_follow(desk: Desk, customer: str) -> None:
-    assert play(desk, customer, "-a", "second_place=backups", "-a", "downtime=no goal")[0] == Exit.OK
-    can = all(registry()[each.engine].two_sites for each in load(FILE).layers.values())
-    code, printed, _ = play(desk, customer)
-    assert (code, "you want a standby site" in printed) == ((Exit.OK, False) if can else (Exit.UNFIT, True))
-    assert bool(load(FILE).sites) == can
-    assert desk.holdfast("check")[0] == Exit.OK
+@pytest.mark.parametrize("seed", range(12))
+def test_any_answers_give_a_sound_file_or_remedies_that_work(desk: Desk, seed: int) -> None:
+    dice, kinds = random.Random(seed), [str(each) for each in SOFTWARE if not each.unfit]
+    offered = {
+        "hosting": "Hetzner DigitalOcean VPS AWS own shared",
+        "extras": "queue cache queue,cache,staging",
+        "existing": "1 2 4",
+        "servers": "1 2 4 5 7",
+        "budget": "60 200",
+        "uploads": "none 900GB",
+        "outage": "2s 20s 2d",
+        "downtime": "99.9% 99.99%",
+        "loss": "hour never",
+        "second_place": "none standby standby",
+        "logs": "1d 10y",
+    }
+    given = [f"-a{key}={dice.choice(each.split())}" for key, each in offered.items() if dice.random() < 0.5]
+    code, printed, said = desk.holdfast("init", f"-asoftware={','.join(dice.sample(kinds, 1 + seed % 3))}", *given)
+    assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else "`-a " in printed, (given, said, printed)
+    follow_remedies(desk, printed)
+
+
+@pytest.mark.slow
+def test_the_file_has_all_that_was_asked_for(desk: Desk) -> None:
+    answers = "name=Müller & Co", "software=wordpress, rails", "extras=queue", "logs=1 year", "traffic=100 rps"
+    assert desk.holdfast("init", *(f"-a{each}" for each in answers))[0] == Exit.OK
+    spec = load(FILE)
+    options = {name: layer.options.model_dump() for name, layer in spec.layers.items()}
+    assert [spec.layers[options[each]["database"]].engine for each in ("wordpress", "rails")] == [
+        "galera",
+        "postgres",
+    ]
+    assert (list(options["rails"]["workers"]), options["queue"]["eviction"]) == (["jobs"], "noeviction")
+    assert (spec.name, options["logs"]["archive"]) == ("muller-co", "365d")
+    assert int(options["postgresql"]["parameters"]["max_connections"]) > 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("per_s", [10, 13, 28])
+def test_new_servers_last_for_the_year_that_was_planned(per_s: int) -> None:
+    found = propose(understood({"traffic": f"{per_s} rps", "peak": "1"}), PRICES, "new")[0]
+    months = re.search(r"about (\d+) months? away|more than 3 years", " ".join(capacity(found)))
+    assert months
+    assert int(months[1] or 36) >= 12
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "line"),
+    [
+        (f"{PRIVATE} {PUBLIC} --vip 198.51.100.9 -a hosting=hetzner", "provider: hetzner"),
+        (f"{PRIVATE} {PUBLIC} --vip 198.51.100.9 -a hosting=digitalocean", "provider: digitalocean"),
+        (f"{PRIVATE} {PUBLIC} --vip 198.51.100.9 -a hosting=proxmox", "public: 198.51.100.3"),
+        (f"{PRIVATE} --standby 10.1.0.2 -a second_place=standby", "trusted_proxies"),
+        ("198.51.100.1 198.51.100.2 203.0.113.3 -a hosting=vps", "wireguard: true"),
+        ("198.51.100.1 --standby 203.0.113.3 -a second_place=standby -a outage=1d", "wireguard: true"),
+        ("198.51.100.1 -a hosting=hetzner", "wireguard: true"),
+    ],
+)
+def test_real_servers_get_their_providers_way_in_and_keep_it(desk: Desk, words: str, line: str) -> None:
+    Path("provider.token").write_text("token")
+    assert desk.holdfast("init", *words.split())[0] == Exit.OK
+    text = FILE.read_text()
+    assert (line in text, desk.holdfast("check")[0]) == (True, Exit.OK)
+    assert (desk.holdfast("init")[0], FILE.read_text()) == (Exit.OK, text)
+
+
+def test_a_network_is_not_widened_in_silence(desk: Desk) -> None:
+    code, _, said = desk.holdfast("init", "192.168.1.11", "192.168.1.12", "192.168.2.11", "--vip", "192.168.1.100")
+    assert (code, "different subnets" in said, desk.files()) == (Exit.USAGE, True, {})
+
+
+@pytest.mark.parametrize("typed", ["Windows", "Minecraft", "Shopify", "java|Oracle", "1|nobody", "1|me|cloud||6 EUR"])
+def test_a_deal_breaker_ends_the_dialogue_at_once(desk: Desk, typed: str) -> None:
+    desk.monkeypatch.setattr("sys.stdin", Keyboard(typed.replace("|", "\n") + "\n"))
+    code, printed, _ = desk.holdfast("init")
+    assert (code, printed.startswith("Holdfast does not fit you")) == (Exit.UNFIT, True)
 
 
 @pytest.mark.slow
@@ -132,13 +226,14 @@ def test_with_an_agency_the_bakery_gets_the_example_that_runs_and_backups_of_its
 @pytest.mark.parametrize(
     "answers",
     [
-        *(f"software={each}" for each in SOFTWARE if each is not WINDOWS),
+        *(f"software={each}" for each in SOFTWARE if not each.unfit),
         *(f"software={each},servers={count}" for each in ("wordpress", "php", "django") for count in (4, 5, 7)),
         "database=none,uploads=none",
         "database=external,servers=6",
         "software=php,database=postgres,loss=never,outage=10s,hosting=own,logs=10y",
         "software=java,database=mysql,loss=never,outage=10s,hosting=own",
         "servers=30",
+        "software=python,extras=queue,second_place=standby,servers=7,loss=never",
     ],
 )
 def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
@@ -151,15 +246,11 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
     ("words", "reason"),
     [
         ("-a outage=1s", "your limit is 1 s"),
-        ("-a outage=10s", "delay of a provider's load balancer"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
-        ("-a uploads=9TB", "Keep the uploads in object storage"),
-        ("-a peak=100x -a budget=50", "for that season only"),
-        ("-a requests=5000/s", "of them in the database's leader"),
-        ("-a software=IIS", "needs Windows"),
-        ("-a software=WordPress -a database=postgres", "`database: mysql`"),
-        ("-a visits=900000000", "no server in the price table"),
-        ("-a requests=700/s -a servers=3", "Take more servers"),
+        ("-a uploads=19TB", "Keep uploads in object storage"),
+        ("-a software=docker -a uploads=1GB", "containers cannot share"),
+        ("-a software=2xwordpress -a trust=no", "cannot isolate"),
+        ("-a traffic=250rps -a servers=3", "-a servers=any"),
         ("-a peak=2 10.0.0.1 10.0.0.2", "takes three servers"),
     ],
 )
@@ -170,7 +261,8 @@ def test_what_cannot_be_had_is_refused(desk: Desk, words: str, reason: str) -> N
 
 @pytest.mark.slow
 def test_named_servers_stay_when_answers_change_and_may_be_in_several_subnets(desk: Desk) -> None:
-    assert desk.holdfast("init", "10.0.1.10", "10.0.2.10", "db=10.0.3.10", "-a", "hosting=AWS")[0] == Exit.OK
+    servers = "10.0.1.10", "10.0.2.10", "db=10.0.3.10", "--network", "10.0.0.0/16"
+    assert desk.holdfast("init", *servers, "-a", "hosting=AWS")[0] == Exit.OK
     assert desk.holdfast("init", "-a", "database=mysql")[0] == Exit.OK
     spec = load(FILE)
     assert (spec.host("db").address, spec.layers["database"].engine) == ("10.0.3.10", "galera")
@@ -206,18 +298,18 @@ def test_own_prices_judge_the_budget(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_on_a_terminal_it_asks_again_and_goes_back(desk: Desk) -> None:
-    desk.monkeypatch.setattr("sys.stdin", Keyboard("bakery\n?\nshop\nback\na blog\nI don't know\n" + "\n" * 15))
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("bakery\n?\nphp\nback\n1, 7\nI don't know\n" + "\n" * 25))
     code, _, said = desk.holdfast("init")
-    assert (code, "choose from: shop" in said, "Understood: site" in said) == (Exit.OK, True, True)
-    assert "\nbusiness: a blog\n" in Path("answers.yaml").read_text()
+    assert (code, "not one of the choices" in said, "Understood: PHP" in said) == (Exit.OK, True, True)
+    assert "\nsoftware: WordPress, Node.js\n" in Path("answers.yaml").read_text()
 
 
 def test_the_end_of_input_answers_nothing(desk: Desk) -> None:
-    desk.monkeypatch.setattr("sys.stdin", Keyboard("shop\n"))
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("php\n"))
     assert (desk.holdfast("init")[0], desk.files()) == (Exit.INTERRUPTED, {})
 
 
 def test_without_a_database_nobody_is_asked_for_its_size(desk: Desk) -> None:
-    desk.monkeypatch.setattr("sys.stdin", Keyboard("site\nstatic\nnone\n\n\n\n"))
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("static" + "\n" * 10))
     said = desk.holdfast("init")[2]
-    assert ("How large is the database" in said, "uploaded files" in said) == (False, True)
+    assert ("How large are the databases" in said, "How large are uploads" in said) == (False, True)

@@ -82,8 +82,8 @@ SAID_OUTSIDE = {
     ("src/holdfast/lab/image.py", "postgresql"),
     # The name of the Python client that speaks to any cache of this kind; nowhere else is it imported.
     ("src/holdfast/wire/cache.py", "redis"),
-    # People name the database that they have, and `init` must find the engine for it.
     *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
+    ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
     # What HAProxy calls the service that tells its own metrics.
     ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
 }

@@ -1,12 +1,14 @@
-# An association: news, members, and one day in the year when all want tickets.
+# An association's own membership application. A day's outage does no harm, so one server will do.
+name: association
+software: Django
+database: PostgreSQL
+staff: a volunteer
+hosting: VPS
+budget: 30 EUR a month
 business: association
-software: Joomla
-database: MySQL
 traffic: 800 visits a day
 peak: 20 times
 data: 1 GB
 uploads: 5 GB
 outage: 1 day
-loss: seconds
-staff: a developer
-budget: 100 EUR a month
+loss: an hour

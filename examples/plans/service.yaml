@@ -1,15 +1,15 @@
-# Software that customers work with all day, in the same hours.
-business: service
-software: Node.js
+# Software that customers work with all day. Workers make its reports in the background.
+name: service
+software: Django
 database: PostgreSQL
-traffic: 50 requests a second
+staff: a team on call
+hosting: AWS
+business: service
+extras: queue, cache, mail
+traffic: 500 users at once
 growth: 50 %
-data: 200 GB
-data_growth: 100 GB a year
+data: 50 GB
+data_growth: 2 GB a month
 uploads: none
 outage: 1 minute
 downtime: 99.95 %
-staff: a team on call
-hosting: AWS
-servers: 5
-page_ms: 50

@@ -1,13 +1,13 @@
-# An online shop. Two people look after it.
+# An online shop at Hetzner Cloud, with a rush after each newsletter.
+name: shop
+software: WooCommerce
+staff: an agency
+hosting: Hetzner
+budget: 300 EUR a month
 business: shop
-software: Django
-database: PostgreSQL
-traffic: 1,200 orders a day
-peak: 3 times
-data: 60 GB
-uploads: 40 GB
+traffic: 200 orders a day
+peak: 300 orders in 30 minutes
+data: 4 GB
+uploads: 30 GB
 outage: 1 minute
-staff: two administrators
-hosting: own servers
-budget: 800 EUR a month
-servers: 4
+loss: none

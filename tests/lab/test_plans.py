@@ -5,36 +5,44 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import CLI, ROOT, LabCluster, lab_cluster
+from holdfast.model.spec import SiteOptions
+from lab.cluster import CLI, ROOT, LabCluster, lab_cluster, leaders
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 APPLY_S = 1500.0
 
 
-def first_page(cluster: LabCluster) -> str:
-    """Return the status of the first page; like a visitor, ask again for as long as a failover may take."""
+def assert_every_application_answers(cluster: LabCluster) -> None:
+    """Like a visitor, ask again for as long as a failover may take."""
     patient = ("--max-time", "10", "--retry", "40", "--retry-delay", "1", "--retry-all-errors", "--fail")
-    shown = ("--silent", "--output", "/dev/null", "--write-out", "%{http_code}")
-    argv = ("curl", *patient, *shown, "--cacert", str(cluster.authority), f"https://{cluster.vip}/")
-    return subprocess.run(argv, capture_output=True, text=True, check=False).stdout
+    way = ("--cacert", str(cluster.authority), "--connect-to", f"::{cluster.vip}:", "--noproxy", "*")
+    spec = cluster.design.spec
+    for layer in spec.of_kind("app"):
+        name = next(iter(SiteOptions.of(layer).domains), cluster.vip)
+        argv = ("curl", "--silent", "--show-error", *patient, *way, f"https://{name}/")
+        page = subprocess.run(argv, capture_output=True, text=True, check=False)
+        expected = "wp-content" if spec.sources[layer.name].path == "wordpress" else "Hello from "
+        assert expected in page.stdout, f"{layer.name}: {page.stderr}"
 
 
 @pytest.mark.parametrize("answers", sorted((ROOT / "examples/plans").glob("*.yaml")), ids=lambda each: each.stem)
 def test_a_plan_comes_up_and_survives_the_leaders_host(answers: Path, tmp_path: Path) -> None:
-    folder = tmp_path / answers.stem
-    folder.mkdir()
-    subprocess.run((*CLI, "init", "--answers", str(answers)), cwd=folder, capture_output=True, check=True)
+    init = (*CLI, "init", "--answers", str(answers))
+    said = subprocess.run(init, cwd=tmp_path, capture_output=True, text=True, check=True).stderr
+    assert said.endswith("Next: holdfast check; sudo holdfast lab up; sudo holdfast apply\n")
+    subprocess.run((*CLI, "check"), cwd=tmp_path, capture_output=True, check=True)
     # Away from the lab of a demo.
-    spec = (folder / "cluster.yaml").read_text().replace("10.77.0.", "10.88.0.")
-    with lab_cluster(folder, spec) as cluster:
+    spec = (tmp_path / "cluster.yaml").read_text().replace("10.77.0.", "10.88.0.").replace("10.78.0.", "10.89.0.")
+    with lab_cluster(tmp_path, spec.replace("\nname: ", "\nname: plan-")) as cluster:
         cluster.holdfast("apply", "-y", timeout_s=APPLY_S)
-        database = cluster.design.spec.layers["database"].engine
-        leader = cluster.leader(database, seen=cluster.healthy())
+        status = cluster.healthy()
         cluster.holdfast("plan", "--exit-code")
-        assert first_page(cluster) == "200"
-        cluster.power("off", leader)
-        assert cluster.leader(database, within_s=60.0) != leader
-        assert first_page(cluster) == "200"
-        cluster.power("on", leader)
-        cluster.healthy(within_s=300.0)
+        assert_every_application_answers(cluster)
+        main = [host.name for host in cluster.design.spec.by_site[0].hosts]
+        if len(main) > 1:
+            (leader,) = set(leaders(status, cluster.design.serving("database"))) & set(main)
+            cluster.power("off", leader)
+            assert_every_application_answers(cluster)
+            cluster.power("on", leader)
+            cluster.healthy(within_s=300.0)

@@ -1,11 +1,11 @@
 """The verb that begins: a first cluster file, planned for what is needed, and an application to see it work."""
 
-import re
 import shutil
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from importlib.resources import files
 from pathlib import Path
 from typing import Annotated
 
@@ -15,44 +15,25 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.interview import interview
 from holdfast.cli.terminal import say, show
 from holdfast.cli.untried import warn_of_untried
-from holdfast.design.document import CLUSTER_NAME
+from holdfast.design import planning
 from holdfast.design.errors import SpecError
 from holdfast.design.load import cluster_text
-from holdfast.design.planning.answers import Answers, Hosting, SecondPlace
-from holdfast.design.planning.first_file import FEWEST, Servers, first_file, lab_servers, spec_of, stamped, untouched
+from holdfast.design.planning import first_file as first
+from holdfast.design.planning.answers import Answers, SecondPlace
+from holdfast.design.planning.first_file import BARE, FEWEST, TOKEN_FILE, Servers, first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import PRICES
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.questions import answers_text, checked, understood
-from holdfast.design.planning.saved_answers import ANSWERS_FILE, PRICES_FILE, load_answers, load_prices
+from holdfast.design.planning.reading import checked, understood
+from holdfast.design.planning.saved_answers import ANSWERS_FILE, PRICES_FILE, answers_text, load_answers, load_prices
+from holdfast.design.planning.units import slug
 from holdfast.model.errors import Exit, KnownError, UsageError
-from holdfast.model.fields import WordError, address, shown
+from holdfast.model.fields import WordError, address, network, shown
 from holdfast.views.proposal import proposal_lines
+from holdfast.views.text import listed
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
-PHP_PAGE = """\
-<?php
-// A first page: it says which host answers. Put your own site in its place; `holdfast release` puts it live.
-echo 'Hello from ', gethostname(), ".\\n";
-"""
-APPLICATION = '''\
-"""A first application: it says which host answers. Put your own in its place; `holdfast release` puts it live."""
-
-import os
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-
-
-class Page(BaseHTTPRequestHandler):
-    def do_GET(self):
-        text = f"Hello from {os.uname().nodename}.\\n".encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "text/plain; charset=utf-8")
-        self.send_header("Content-Length", str(len(text)))
-        self.end_headers()
-        self.wfile.write(text)
-
-
-ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Page).serve_forever()
-'''
+SAMPLES = {"python": "main.py", "php": "public/index.php", "node": "server.js", "container": "Containerfile main.py"}
+LARGEST_LAB = 6
 
 
 def init(
@@ -64,6 +45,8 @@ def init(
     standby: Annotated[
         list[str] | None, typer.Option("--standby", help="A server at a second site. May be repeated.")
     ] = None,
+    public: Annotated[list[str] | None, typer.Option("--public", help="Each server's public address.")] = None,
+    subnet: Annotated[str, typer.Option("--network", help="The servers' subnet, if it is not a /24.")] = "",
     answers: Annotated[
         Path | None, typer.Option("--answers", help=f"A file with answers, instead of {ANSWERS_FILE}; - for stdin.")
     ] = None,
@@ -78,28 +61,28 @@ def init(
     If Holdfast does not fit, it says why and what would, and exits with 7. Your answers are kept in answers.yaml:
     change them and run it again. A cluster file that you have edited or applied is never overwritten.
     """
-    named = named_servers(servers or (), vip, standby or ())
-    wanted = _answers(file, answers, answer or ())
+    named = _in_network(named_servers(servers or (), vip, standby or ()), public or (), subnet)
+    wanted, prices = _answers(file, answers, answer or ()), load_prices(file)
     if ask or (not (wanted or named or file.exists()) and sys.stdin.isatty()):
-        wanted = interview(dict(wanted.given) if wanted else {})
-    own = file.exists() and (not untouched(cluster_text(file)) or (file.parent / ".holdfast/vault.json").exists())
+        wanted = interview(dict(wanted.given) if wanted else {}, prices)
+    applied = (file.parent / ".holdfast/vault.json").exists()
+    own = file.exists() and (applied or not first.untouched(cluster_text(file)))
     if (own and named) or (file.exists() and not wanted):
         raise KnownError(f"{file} already exists and was not changed. Next: holdfast check")
     if not wanted:
-        _write(file, first_file(cluster_name(file), named or lab_servers(FEWEST)), named)
+        _write(file, first_file(cluster_name(file), named or lab_servers(FEWEST)), BARE, named)
         return
     _keep(file, wanted)
     if own:
-        found, text = assess(wanted, load_prices(file), open_design(file)), ""
+        found, text = assess(wanted, prices, open_design(file)), ""
     else:
-        named = _suited(named, wanted) if named else _as_before(file, wanted)
-        prices = load_prices(file)
+        named = named or _as_before(file, wanted)
         with _of_these_servers():
-            found, text = propose(wanted, prices, cluster_name(file), named)
+            found, text = propose(wanted, prices, slug(wanted.given.get("name", "")) or cluster_name(file), named)
     show(proposal_lines(found))
-    say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init.")
+    say(f"To plan again, change {file.parent / ANSWERS_FILE} or {PRICES_FILE} and run holdfast init; or add --ask.")
     if text:
-        _write(file, text, named)
+        _write(file, text, wanted, named)
     elif own:
         say(f"{file} was edited or applied, so it stays as it is. This plan is for its hosts.")
     else:
@@ -116,11 +99,18 @@ def _answers(file: Path, named: Path | None, options: Sequence[str]) -> Answers 
         key, equals, text = each.partition("=")
         if not equals:
             raise UsageError(f"--answer {shown(each)}: write it as KEY=ANSWER, such as data=5GB")
-        try:
-            given.update([checked(key.strip(), text)])
-        except WordError as error:
-            raise UsageError(f"--answer {key}: {error}; {error.hint}".removesuffix("; ")) from None
-    return understood(given) if options else kept
+        with _about(f"--answer {key}:"):
+            given[key.strip()] = checked(key.strip(), text)
+    with _about("--answer database:"):
+        return understood(given) if options else kept
+
+
+@contextmanager
+def _about(what: str, hint: str = "") -> Iterator[None]:
+    try:
+        yield
+    except WordError as error:
+        raise UsageError(f"{what} {error}; {error.hint or hint}".removesuffix("; ")) from None
 
 
 def _keep(file: Path, wanted: Answers) -> None:
@@ -135,27 +125,30 @@ def _keep(file: Path, wanted: Answers) -> None:
         (file.parent / PRICES_FILE).write_text(PRICES)
 
 
-def _write(file: Path, text: str, named: Servers | None) -> None:
+def _write(file: Path, text: str, wanted: Answers, named: Servers | None) -> None:
     with _of_these_servers():
         spec = spec_of(text)
-    folder = file.parent / spec.sources["app"].path
-    file.write_text(stamped(text), encoding="utf-8")
-    if folder.exists():
-        say(f"{file} is written; {folder}/ is there already: see whether the layer `app` fits it.")
-    else:
-        _first_application(folder)
-        say(f"{file} is written, and a first application in {folder}/.")
+    if spec.entry.announce and not (file.parent / TOKEN_FILE).exists():
+        raise UsageError(f"save the provider's API token as {file.parent / TOKEN_FILE}, and repeat this command")
+    file.write_text(first.stamped(text), encoding="utf-8")
+    folders = {file.parent / name: app for name, app in first.app_folders(wanted).items()}
+    say(f"{file} is written, for the code in {listed([f'{each}/' for each in folders])}.")
+    for folder, app in folders.items():
+        if not folder.exists():
+            _sample(folder, app.software.sample)
     warn_of_untried(spec)
-    say("Next: holdfast check; then " + ("holdfast plan" if named else "sudo holdfast lab up, and holdfast apply"))
+    lab = "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
+    if not named and wanted is not BARE:
+        say("Its addresses are a lab's. To name real servers: holdfast init ADDRESS... (docs/how-to/plan.md)")
+    say(f"Next: holdfast check; {'holdfast plan' if named else lab}")
 
 
-def _first_application(folder: Path) -> None:
-    if folder.name == WORDPRESS.name:
+def _sample(folder: Path, sample: str) -> None:
+    if sample == WORDPRESS.name:
         shutil.copytree(WORDPRESS, folder)
-        return
-    name, text = {"app": ("main.py", APPLICATION), "site": ("public/index.php", PHP_PAGE)}[folder.name]
-    (folder / name).parent.mkdir(parents=True)
-    (folder / name).write_text(text)
+    for path in (folder / each for each in SAMPLES.get(sample, "").split()):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
 
 
 @contextmanager
@@ -192,44 +185,42 @@ def _named(servers: Sequence[str], usual: Iterable[str]) -> Mapping[str, str]:
 
 
 def _address(text: str) -> str:
-    try:
+    with _about("each address", "to name a server, write NAME=ADDRESS"):
         return address(text)
-    except WordError as error:
-        hint = error.hint or "to name a server, write NAME=ADDRESS"
-        raise UsageError(f"each address {error}; {hint}") from None
+
+
+def _in_network(servers: Servers | None, public: Sequence[str], subnet: str) -> Servers | None:
+    """Return servers with their public addresses and their network. Raises UsageError rather than guess."""
+    names = [*servers.hosts, *servers.standby] if servers else []
+    if len(public) not in (0, len(names)) or (subnet and not servers):
+        raise UsageError("--network and --public need the servers' addresses, and --public is given once for each")
+    if servers and servers.network.prefixlen < 24 and not (subnet or servers.tunnelled):
+        raise UsageError(
+            "these servers may be in different subnets, and a floating address moves only within one. A server in "
+            "another building belongs under --standby. If they share one subnet or a cloud's network, name it: "
+            f"--network {servers.network}"
+        )
+    with _about("--network"):
+        outside = dict(zip(names, map(_address, public), strict=False))
+        return servers and replace(servers, public=outside, subnet=subnet and network(subnet))
 
 
 def _as_before(file: Path, wanted: Answers) -> Servers | None:
     """Return the servers that an earlier `init` was given, if any."""
     if not file.exists():
         return None
-    sites = spec_of(cluster_text(file)).by_site
-    main, *second = ({host.name: host.address for host in each.hosts} for each in sites)
-    found = Servers(main, sites[0].entry.vip or "", *second)
+    spec = spec_of(cluster_text(file))
+    sites = [
+        {it.name: it.external_address if spec.wireguard else it.address for it in each.hosts} for each in spec.by_site
+    ]
+    found = Servers(sites[0], spec.by_site[0].entry.vip or "", sites[1] if spec.sites else {})
     if found.in_lab:
         return None
-    return _suited(found if wanted.second_place is SecondPlace.STANDBY else replace(found, standby={}), wanted)
-
-
-def _suited(servers: Servers, wanted: Answers) -> Servers:
-    """Return the servers. Raises UsageError if they contradict the answers, or visitors could not fail over."""
-    if wanted.servers not in (0, len(servers.hosts)):
-        raise UsageError(f"you named {len(servers.hosts)} servers, and your answers say {wanted.servers}")
-    if len(servers.hosts) < FEWEST:
-        return servers
-    if bool(servers.standby) != (wanted.second_place is SecondPlace.STANDBY):
-        raise UsageError("a second site takes both the answer second_place=standby and --standby ADDRESS")
-    if not servers.vip and wanted.hosting is Hosting.OWN:
-        raise UsageError("your own servers need a floating address: name them, and a free address with --vip")
-    if not servers.vip and not servers.network.is_private:
-        raise UsageError(
-            "give the servers' addresses in a private network: not all traffic between them is encrypted. "
-            "Without one, see docs/how-to/wireguard.md"
-        )
-    return servers
+    public = {each.name: each.public for each in spec.hosts if each.public and not spec.wireguard}
+    standby = found.standby if wanted.second_place is SecondPlace.STANDBY else {}
+    return replace(found, standby=standby, public=public, subnet=str(spec.by_site[0].network))
 
 
 def cluster_name(file: Path) -> str:
     """Return the name of a file's folder, as a cluster can have it."""
-    name = re.sub("[^a-z0-9]+", "-", file.resolve().parent.name.lower()).strip("-0123456789")[:31]
-    return name if re.fullmatch(CLUSTER_NAME, name) else "shop"
+    return slug(file.resolve().parent.name) or "shop"

@@ -1,50 +1,58 @@
 """The questions of `holdfast init` on a terminal."""
 
 import sys
-from textwrap import fill
 
-from holdfast.cli.terminal import complain, say, talk
+from holdfast.cli.terminal import complain, say
 from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.questions import QUESTIONS, checked, in_words, matters, understood
+from holdfast.design.planning.choices import menu_lines
+from holdfast.design.planning.prices import Prices
+from holdfast.design.planning.questions import NOT_ASKED, QUESTIONS
+from holdfast.design.planning.reading import checked, in_words, matters, understood
+from holdfast.design.planning.verdict import deal_breakers
 from holdfast.model.errors import StoppedError
 from holdfast.model.fields import WordError
 
 BACK, HELP = "back", "?"
-_HOW = f"Answer in your own units. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
+_HOW = f"Choose by number or name. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
 
 
-def interview(given: dict[str, str]) -> Answers:
-    """Ask each question, and say how its answer was understood. ``given``: earlier answers, which Enter keeps.
+def interview(given: dict[str, str], prices: Prices) -> Answers:
+    """Ask each question, and say how its answer was understood. A deal-breaker ends the dialogue at once.
 
-    Raises StoppedError at Ctrl-C and Ctrl-D.
+    ``given``: earlier answers, which Enter keeps. Raises StoppedError at Ctrl-C and Ctrl-D.
     """
-    index = 0
+    index, answers = 0, understood(given)
     say(_HOW)
-    while index < len(keys := _to_ask(understood(given))):
-        key = keys[index]
-        say(f"\n{index + 1}/{len(keys)} {QUESTIONS[key].text}")
-        say(fill(f"For example: {QUESTIONS[key].examples}", talk.width, initial_indent="  ", subsequent_indent="  "))
-        text = _typed(f"  {key} [{in_words(understood(given), key)}]: ")
-        if text.lower() == BACK:
+    while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and matters(answers, key)]):
+        key, question = keys[index], QUESTIONS[keys[index]]
+        examples = [f"For example: {question.examples}"] * bool(question.examples)
+        say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *menu_lines(question.menu), *examples)))
+        if not (answered := _answer(answers, key)):
             index = max(0, index - 1)
-        elif text == HELP:
-            say(_HOW)
-        elif not text:
-            index += 1
-        else:
-            try:
-                given = given | dict([checked(key, text)])
-            except WordError as error:
-                complain(f"  {error}; {error.hint}".removesuffix("; "))
-            else:
-                say(f"  {'Understood' if given[key] else 'Assumed'}: {in_words(understood(given), key)}")
-                index += 1
+            continue
+        index, answers = index + 1, answered
+        meaning = answers if key == "database" and answers.databases else in_words(answers, key)
+        unused = "".join(f"\n  Not used: {words}" for its, words in answers.unused if its == key)
+        say(f"  {'Understood' if key in answers.given else 'Assumed'}: {meaning}{unused}")
+        if any(each.key == key for each in deal_breakers(answers, prices)):
+            break
     say("")
-    return understood(given)
+    return answers
 
 
-def _to_ask(answers: Answers) -> list[str]:
-    return [key for key, each in QUESTIONS.items() if each.asked and matters(answers, key)]
+def _answer(answers: Answers, key: str) -> Answers | None:
+    """Ask until the answer is clear; None to go back."""
+    while (text := _typed(f"  {key} [{in_words(answers, key)}]: ")).lower() != BACK:
+        if text == HELP:
+            say(_HOW)
+            continue
+        try:
+            # Other applications have other databases.
+            stale = {"database": ""} if key == "software" else {}
+            return understood({**answers.given, **stale, key: checked(key, text)}) if text else answers
+        except WordError as error:
+            complain(f"  {error}; {error.hint}".removesuffix("; ").partition(":\n")[0])
+    return None
 
 
 def _typed(prompt: str) -> str:

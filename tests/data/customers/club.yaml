@@ -1,7 +1,9 @@
-business: sports club
-software: I don't know
+software: WordPress
+staff: a volunteer
+budget: 20 euros
+business: club
 traffic: 3k visitors a month
+growth: not much
 data: 200 MB
-outage: 2 days
-loss: a day
-budget: 30 euros
+uploads: 2 GB
+outage: up to a day is fine

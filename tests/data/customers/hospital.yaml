@@ -1,13 +1,11 @@
-business: clinic
-software: Java
+software: .NET Core
 database: Oracle
+staff: our IT department
+hosting: own
+business: clinic
 traffic: 6000 users a day
 data: 600 GB
-uploads: none
-outage: 1 minute
 downtime: 1 minute a year
-loss: zero, no record may ever be lost
-staff: our IT department
-hosting: two data centres
-second_place: two data centres
+loss: never
+second_place: standby
 logs: 10y

@@ -1,10 +1,12 @@
-business: a learning platform
-software: Moodle
-database: MariaDB
-traffic: 1.200 users a day
-data: 20 GB
-uploads: 300 GB
-outage: half a day
-loss: an hour
+software: [Moodle, Nextcloud]
+database: PostgreSQL
 staff: one admin
-hosting: our own Proxmox
+hosting: Proxmox
+existing: 1
+budget: 250
+business: e-learning
+traffic: 1.200 students a day
+peak: 300 concurrent users
+data: 20 GB
+uploads: 2 TB
+outage: 1-2 hours

@@ -5,18 +5,18 @@ A cluster's outages come from the failure model. Those of the other ways are rul
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, lru_cache
 from itertools import combinations
 from math import ceil, isinf
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
-from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, Money, SecondPlace, Staff
-from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, first_file, lab_servers, spec_of
+from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, SecondPlace, Staff
+from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Servers, first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import Prices
-from holdfast.design.planning.proposal import Alternative, Kind, Size
-from holdfast.design.planning.questions import understood
-from holdfast.design.planning.size import Duties, backups_gb, load_of, processors, sizes_of
+from holdfast.design.planning.proposal import Alternative, Costs, Size
+from holdfast.design.planning.reading import understood
+from holdfast.design.planning.size import LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import repositories
@@ -27,70 +27,92 @@ DEATHS = 1.08
 UPDATES, SWITCHOVER_S, REBOOT_S = 12, 0.7, 3 * MINUTE_S
 # Once a year the place loses power or network, for a little less than a promise of 99.95 % allows. A hyperscaler
 # promises 99.99 % for servers in several zones.
-PLACE_S = {Hosting.OWN: 4 * HOUR_S, Hosting.RENTED: 4 * HOUR_S, Hosting.HYPERSCALER: 45 * MINUTE_S}
+PLACE_S = dict.fromkeys(Hosting, 4 * HOUR_S) | {Hosting.HYPERSCALER: 45 * MINUTE_S}
 # Until a person has seen the alert, decided, switched over, and led visitors there.
 BY_HAND_S = {Staff.TEAM: 20 * MINUTE_S, Staff.ADMINISTRATOR: HOUR_S, Staff.DEVELOPER: 2 * HOUR_S, Staff.NOBODY: DAY_S}
-HOSTER_S, MANAGED_S = 2 * HOUR_S, 2 * MINUTE_S
+BY_HAND_S[Staff.PART_TIME] = 12 * HOUR_S
+HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
+# Setting up a new server, and fetching each GB of its backups.
+REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
+# The most that shared hosting gives to one site.
+SHARED_PROCESSORS, SHARED_GB = 2, 50
 # Application servers are kept this small, so that a dead one takes little away.
 APP_PROCESSORS = 16
+
+
+def sketch(answers: Answers, servers: Servers) -> Design:
+    """Return a design that fails as the planned one does. One application of each kind is enough for that."""
+    few = tuple(replace(each, count=1) for each in answers.apps)
+    small = replace(answers, apps=few, logs_s=DAY_S, page_ms=0, data_gb=0, data_growth_gb=0)
+    return _design(first_file("plan", servers, small))
+
+
+@lru_cache(maxsize=16)
+def _design(text: str) -> Design:
+    return make_design(spec_of(text))
 
 
 def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | None:
     """Return a design as an alternative; None if no server is large enough for it."""
     main, *second = design.spec.by_site
+    count, by_hand_s = len(main.hosts), BY_HAND_S[answers.staff]
     design = design.at(main.site.name) if main.site else design
-    names = [host.name for host in main.hosts]
-    outage_s = max(_outage_s(design, each) for each in names)
-    if answers.hosting is not Hosting.OWN and main.entry.vip == LAB_VIP:
-        # The lab's floating address only stands in for the provider's load balancer.
-        outage_s = max(outage_s, balancer_s())
-    dead, survives = (0, "The death of some servers only.") if isinf(outage_s) else _tolerance(design, main)
+    dead, outage_s, loses, survives = _failover(answers, design) if count > 1 else _alone(answers, bool(second))
     sizes = sizes_of(answers, prices, _duties(main), dead)
     standby = sizes_of(answers, prices, _duties(second[0]), 0) if second else ()
     if not sizes or (second and not standby):
         return None
     sizes += tuple(replace(each, role=f"standby {each.role}".strip()) for each in standby)
-    place_s, name = PLACE_S[answers.hosting], f"cluster of {len(names)}"
+    place_s, name = PLACE_S[answers.hosting], f"cluster of {count}" if count > 1 else "single server"
     if second:
-        place_s, name = min(place_s, BY_HAND_S[answers.staff]), f"{name} + second site"
-        survives += (
-            f" Also the loss of the main site: a person switches over, in about {amount(BY_HAND_S[answers.staff])}."
-            + " The latest changes may then be lost." * answers.has_data
-        )
-    balancers = 0 if answers.hosting is Hosting.OWN else 1 + sum(len(each.hosts) > 1 for each in second)
-    found = Alternative(
-        Kind.TWO_SITES if second else Kind.CLUSTER,
-        name,
-        sizes,
-        _costs(answers, prices, sizes, balancers),
-        outage_s,
-        DEATHS * min(outage_s, DAY_S) + UPDATES * SWITCHOVER_S + place_s,
-        main.promises.durability is Durability.PERFORMANCE or len(main.hosts_of("database")) == 1,
-        survives,
-        "Somebody who knows Linux reads alerts, installs updates and replaces dead servers.",
-        3 + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second),
-    )
+        place_s, name = min(place_s, by_hand_s), f"{name} + second site"
+        survives += f" Also the loss of the main site: a person switches over, in about {amount(by_hand_s)}."
+        survives += " The latest changes may then be lost." * answers.has_data
+    costs = _costs(answers, prices, sizes, sum(len(each.hosts) > 1 for each in (main, *second)))
+    updates_s = UPDATES * (SWITCHOVER_S if dead else REBOOT_S)
+    downtime_s = DEATHS * (DAY_S if isinf(outage_s) else outage_s) + updates_s + place_s
+    work = "Somebody who knows Linux reads alerts, checks updates and replaces dead servers."
+    hours = 2 + bool(dead) + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second)
+    found = Alternative(name, sizes, costs, outage_s, downtime_s, loses, survives, work, hours, by_holdfast=True)
     return _judged(found, answers, prices)
 
 
+def _failover(answers: Answers, design: Design) -> tuple[int, float, Loss | None, str]:
+    """Return how many servers may die, the outage and the loss when one does, and that in words."""
+    spec, names = design.spec, [host.name for host in design.spec.hosts]
+    # The lab's floating address stands in for the real way in, and no cluster file knows of health checks in DNS.
+    by_dns = answers.hosting is Hosting.VPS and not (spec.entry.vip or spec.entry.balanced)
+    outside, edges = by_dns or spec.entry.vip == LAB_VIP, {each.engine for each in spec.of_kind("edge") if by_dns}
+
+    def outage_s(*hosts: str) -> float:
+        cost = cost_of(design, Failure("", frozenset(hosts)))
+        return replace(cost, outages={name: it for name, it in cost.outages.items() if name not in edges}).noticed_s
+
+    longest_s = max(*map(outage_s, names), entry_s(answers.hosting) if outside else 0)
+    copies = len(spec.hosts_of("database"))
+    loses = Loss.SECONDS if spec.promises.durability is Durability.PERFORMANCE or copies == 1 else Loss.NEVER
+    if isinf(longest_s):
+        return 0, longest_s, loses, "The death of some servers only."
+    if copies < FOR_TWO or any(isinf(outage_s(*pair)) for pair in combinations(names, 2)):
+        return 1, longest_s, loses, "The death of any one server, with automatic failover."
+    return 2, longest_s, loses, "The death of any two servers at once, with automatic failover."
+
+
+def _alone(answers: Answers, standby: bool) -> tuple[int, float, Loss | None, str]:
+    """Return the same for a single server."""
+    if standby:
+        return 0, BY_HAND_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
+    outage_s = BY_HAND_S[answers.staff] + REBUILD_S + RESTORE_GB_S * (answers.data_gb + answers.uploads_gb)
+    loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
+    return 0, outage_s, loses, "A dead server, once a person has restored off-site backups on another one."
+
+
 @cache
-def balancer_s() -> float:
-    """Return the outage that a load balancer alone causes when a server dies, by the failure model."""
-    servers, bare = replace(lab_servers(FEWEST), vip=""), understood({"database": "none", "uploads": "none"})
-    return _outage_s(make_design(spec_of(first_file("plan", servers, bare))), next(iter(servers.hosts)))
-
-
-def _outage_s(design: Design, *hosts: str) -> float:
-    return cost_of(design, Failure(" and ".join(hosts), frozenset(hosts))).noticed_s
-
-
-def _tolerance(design: Design, main: Spec) -> tuple[int, str]:
-    """Return for how many dead servers a cluster is sized, and that in words."""
-    if len(main.hosts_of("database")) < FOR_TWO:
-        return 1, "The death of any one server, with automatic failover."
-    pairs = [not isinf(_outage_s(design, one.name, other.name)) for one, other in combinations(main.hosts, 2)]
-    two = "any two at once" if all(pairs) else f"two at once in {sum(pairs)} of {len(pairs)} cases"
-    return 1 + any(pairs), f"The death of any one server, and of {two}, with automatic failover."
+def entry_s(hosting: Hosting) -> float:
+    """Return how long visitors are still sent to a dead server."""
+    servers = replace(lab_servers(FEWEST), vip="198.51.100.100" if hosting.provider else "")
+    design = sketch(understood({"database": "none", "uploads": "none", "hosting": hosting}), servers)
+    return {Hosting.OWN: 0, Hosting.VPS: DNS_S}.get(hosting, cost_of(design, Failure("", frozenset("a"))).noticed_s)
 
 
 def _duties(spec: Spec) -> list[Duties]:
@@ -104,71 +126,28 @@ def _duties(spec: Spec) -> list[Duties]:
 
 def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
     """Yield the ways that Holdfast does not build, if servers are large enough for them."""
-    custom = answers.business in (Business.SERVICE, Business.RECORDS) and not answers.software.hosted
-    for each in (_hosted(answers, prices), _spare(answers, prices), _managed(answers, prices)):
-        if each.sizes and (each.kind is not Kind.HOSTED or not custom or answers.staff is Staff.NOBODY):
-            yield _judged(each, answers, prices)
-
-
-def _everything(answers: Answers) -> Duties:
-    return frozenset({"app", "files", "logs", *["database"] * answers.database.in_cluster})
-
-
-def _hosted(answers: Answers, prices: Prices) -> Alternative:
-    sizes = sizes_of(answers, prices, [_everything(answers)], 0)
-    return Alternative(
-        Kind.HOSTED,
-        "managed hosting",
-        sizes,
-        _costs(replace(answers, hosting=Hosting.RENTED), prices, sizes, managed=True),
-        HOSTER_S,
-        DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED],
-        True,
-        "A dead server, once the provider has repaired it."
-        + " Changes since the last backup may be lost." * answers.has_data,
-        "A hosting company runs the server and its backups. You keep the application up to date.",
-        1,
-    )
-
-
-def _spare(answers: Answers, prices: Prices) -> Alternative:
-    """The spare stands in the second site, if one is wanted."""
-    sizes = sizes_of(answers, prices, [_everything(answers) | {"backup"}] * 2, 1)
-    by_hand_s, place_s = BY_HAND_S[answers.staff], PLACE_S[answers.hosting]
-    apart = answers.second_place is SecondPlace.STANDBY
-    return Alternative(
-        Kind.SPARE,
-        "server + warm spare" + " elsewhere" * apart,
-        sizes,
-        _costs(answers, prices, sizes),
-        by_hand_s,
-        DEATHS * by_hand_s + UPDATES * REBOOT_S + (min(place_s, by_hand_s) if apart else place_s),
-        True,
-        f"A dead server{' or a lost site' * apart}, once a person has switched over."
-        + " The latest changes may be lost." * answers.has_data,
-        "Somebody sets up replication and backups, installs updates, and switches over, also at night.",
-        4,
-    )
-
-
-def _managed(answers: Answers, prices: Prices) -> Alternative:
-    hosts = [frozenset({"app", "files"})] * app_servers(answers)
-    sizes = sizes_of(
-        answers, prices, hosts + [frozenset({"database", "backup"})] * 2 * answers.database.in_cluster, 1
-    )
-    hosting = Hosting.RENTED if answers.hosting is Hosting.OWN else answers.hosting
-    return Alternative(
-        Kind.MANAGED,
-        "managed platform" + " + database" * answers.database.in_cluster,
-        sizes,
-        _costs(replace(answers, hosting=hosting), prices, sizes, balancers=1, managed=True),
-        MANAGED_S,
-        DEATHS * MANAGED_S + UPDATES * MINUTE_S + PLACE_S[hosting],
-        False,
-        "The death of any one server, with the provider's automatic failover.",
-        "A cloud provider runs the servers. A developer adapts the application and releases it.",
-        2,
-    )
+    load, database = load_of(answers), bool(answers.databases)
+    rented = replace(answers, existing=0, hosting=Hosting.RENTED)
+    if answers.hosted and (sizes := sizes_of(answers, prices, [frozenset({"app", "files", "database"})], 0)):
+        name, costs = "managed hosting", _costs(rented, prices, sizes, 0, prices.managed)
+        small = processors(answers, load) < SHARED_PROCESSORS and load.data_gb + load.uploads_gb < SHARED_GB
+        if small and answers.business in (Business.SITE, Business.ASSOCIATION, Business.OTHER):
+            name, costs = "shared hosting", (("web space", ceil(prices.shared * answers.app_count)),)
+        downtime_s = DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED]
+        survives = "A dead server, once the provider has repaired it."
+        work = "A hosting company runs the server and its daily backups. You keep the application up to date."
+        found = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, 1)
+        yield _judged(found, answers, prices)
+    hosts = [frozenset({"app", "files"})] * app_servers(answers) + [frozenset({"database", "backup"})] * 2 * database
+    if sizes := sizes_of(answers, prices, hosts, 1):
+        cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
+        name, costs = "managed cloud hosting", _costs(cloud, prices, sizes, 1, prices.managed)
+        downtime_s = DEATHS * MANAGED_S + UPDATES * MINUTE_S + PLACE_S[cloud.hosting]
+        survives = "The death of any one server, with the provider's automatic failover."
+        work = "A cloud provider runs the platform and any database. A developer adapts the application to them."
+        hours = 3 + answers.app_count // 2
+        found = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, survives, work, hours)
+        yield _judged(found, answers, prices)
 
 
 def app_servers(answers: Answers) -> int:
@@ -176,16 +155,23 @@ def app_servers(answers: Answers) -> int:
     return min(ceil(processors(answers, load_of(answers)) / APP_PROCESSORS), 24) + 1
 
 
-def _costs(
-    answers: Answers, prices: Prices, sizes: Sequence[Size], balancers: int = 0, managed: bool = False
-) -> tuple[tuple[str, int], ...]:
-    level = {Hosting.OWN: prices.own, Hosting.RENTED: 1, Hosting.HYPERSCALER: prices.hyperscaler}[answers.hosting]
-    care = prices.managed if managed else 1
-    outside_gb = backups_gb(load_of(answers), answers.database.in_cluster)
+def least_price(answers: Answers, prices: Prices) -> int:
+    """Return the price of the smallest server, without anything that later answers add."""
+    size = Size(1, "", min(prices.servers, key=lambda each: each.price), LEAST_DISK_GB, 0, ())
+    return sum(price for _, price in _costs(replace(answers, second_place=SecondPlace.NONE), prices, [size], 0))
+
+
+def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int, care: float = 1) -> Costs:
+    """``entries``: how many sites have several servers to lead visitors to. ``care``: the factor for managed ones."""
+    hosting, own = answers.hosting, answers.hosting is Hosting.OWN
+    level = prices.hyperscaler if hosting is Hosting.HYPERSCALER else 1
+    new = [each for each in sizes for _ in range(each.count)][answers.existing :]
+    entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
+    outside_gb = backups_gb(load_of(answers), bool(answers.databases))
     items = {
-        "servers": care * sum(each.count * each.server.price for each in sizes),
-        "disks": care * sum(each.count * each.disk_gb for each in sizes) * prices.disk_gb,
-        "load balancer": balancers * prices.balancer,
+        "servers": care * sum(each.server.price for each in new) * (prices.own if own else 1),
+        "disks": care * sum(each.disk_gb for each in new) * (prices.own_disk_gb if own else prices.disk_gb),
+        entry: 0 if own else entries * (prices.floating_address if hosting.provider else prices.balancer),
         "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
@@ -196,21 +182,22 @@ def _judged(each: Alternative, answers: Answers, prices: Prices) -> Alternative:
 
 
 def _misses(each: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
-    if answers.staff is Staff.NOBODY and each.kind is not Kind.HOSTED:
-        yield "staff", "it needs somebody to look after it, and you have nobody"
     if each.outage_s > answers.outage_s:
         lasts = "until it is back" if isinf(each.outage_s) else f"for up to {amount(each.outage_s)}"
         whose = "your" if "outage" in answers.given else "the assumed"
-        yield "outage", f"a dead server interrupts it {lasts}, and {whose} limit is {amount(answers.outage_s)}"
+        yield (
+            "outage",
+            f"a dead server interrupts the service {lasts}, and {whose} limit is {amount(answers.outage_s)}",
+        )
     if each.downtime_s > answers.downtime_s:
         limit = amount(answers.downtime_s)
         yield "downtime", f"it would be down for about {amount(each.downtime_s)} a year, and your limit is {limit}"
-    if each.loses_data and answers.has_data and answers.loss is not Loss.SECONDS:
-        yield "loss", "a dead server may take the latest changes with it"
-    if answers.second_place is SecondPlace.STANDBY and each.kind not in (Kind.TWO_SITES, Kind.SPARE):
+    if answers.has_data and (not each.loses or list(Loss).index(each.loses) < list(Loss).index(answers.loss)):
+        yield "loss", f"a dead server may take {'the latest changes' if each.loses else 'all data'} with it"
+    if answers.second_place is SecondPlace.STANDBY and not any("standby" in size.role for size in each.sizes):
         yield "second_place", "it has no second site that can take over"
-    if answers.hosting is Hosting.OWN and each.kind in (Kind.HOSTED, Kind.MANAGED):
+    if answers.hosting is Hosting.OWN and not each.by_holdfast:
         yield "hosting", "it does not run on your own servers"
     if (budget := answers.budget) and each.monthly > prices.converted(budget).amount:
-        price, most = Money(each.monthly, prices.currency), prices.in_words(budget)
+        price, most = prices.money(each.monthly), prices.in_words(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {most}"

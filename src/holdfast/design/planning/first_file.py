@@ -1,17 +1,22 @@
 """The text of a first cluster file, with comments for whoever has never seen one."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Network
 from math import ceil
 from string import ascii_lowercase
 
+from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
-from holdfast.design.planning.answers import Answers
-from holdfast.design.planning.size import hot_gb, load_of
-from holdfast.design.planning.software import DEFAULT_DATABASE, UNKNOWN
-from holdfast.design.planning.units import DAY_S
+from holdfast.design.planning.answers import Answers, App, Hosting, Loss, SecondPlace
+from holdfast.design.planning.proposal import Size
+from holdfast.design.planning.reading import understood
+from holdfast.design.planning.size import MOST_CONNECTIONS, connections, hot_gb, load_of
+from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
+from holdfast.design.planning.units import DAY_S, slug
+from holdfast.design.tunnel import is_public
+from holdfast.model.errors import UsageError
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.templates import render
 
@@ -21,20 +26,31 @@ FEWEST, FOR_TWO = 3, 5
 USUAL_RTO_S = 30.0
 _LAB, _LAB_STANDBY = "10.77.0", "10.78.0"
 LAB_VIP = f"{_LAB}.100"
+TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
+# What a file without answers is made for.
+BARE = understood({"software": "python", "uploads": "none", "hosting": "own"})
+_FOLDERS = {"wordpress": "wordpress", "php": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """Name → address in the main site and in a second one, and the floating address ("" for none)."""
+    """Name → address in the main site and in a second one, and the floating address ("" for none).
+
+    ``public``: name → a server's other address. ``subnet``: the network of the main site, if somebody named it.
+    """
 
     hosts: Mapping[str, str]
     vip: str = ""
     standby: Mapping[str, str] = field(default_factory=dict)
+    public: Mapping[str, str] = field(default_factory=dict)
+    subnet: str = ""
 
     @property
     def network(self) -> IPv4Network:
         """The /24 of the first host, or a larger private one that holds all: clouds give each zone a subnet."""
+        if self.subnet:
+            return IPv4Network(self.subnet)
         addresses = [IPv4Address(each) for each in self.hosts.values()]
         usual, *wider = (IPv4Network((addresses[0], bits), strict=False) for bits in (24, 16, 12, 8))
         return next((it for it in (usual, *wider) if it.is_private and all(each in it for each in addresses)), usual)
@@ -43,6 +59,26 @@ class Servers:
     def in_lab(self) -> bool:
         """Whether these are the machines that stand in when nobody names servers."""
         return self == lab_servers(len(self.hosts), len(self.standby))
+
+    @property
+    def tunnelled(self) -> bool:
+        """Whether they have no private network, and so need WireGuard."""
+        return all(map(is_public, self.hosts.values()))
+
+    def suited(self, wanted: Answers) -> "Servers":
+        """Return them. Raises UsageError if they contradict the answers, or visitors could not fail over."""
+        hosting, several = wanted.hosting, len(self.hosts) > 1
+        if wanted.servers not in (0, len(self.hosts)):
+            raise UsageError(f"you named {len(self.hosts)} servers, and your answers say {wanted.servers}")
+        if bool(self.standby) != (wanted.second_place is SecondPlace.STANDBY):
+            raise UsageError("a second site takes both the answer second_place=standby and --standby ADDRESS")
+        if several and not self.vip and (hosting is Hosting.OWN or hosting.provider):
+            raise UsageError("name a floating address with --vip; or for a load balancer, add -a hosting=rented")
+        if self.vip and not (hosting is Hosting.OWN or hosting.provider):
+            raise UsageError("--vip needs -a hosting=own, Hetzner or DigitalOcean (docs/how-to/announce.md)")
+        if several and self.tunnelled and not self.vip and hosting is not Hosting.VPS:
+            raise UsageError("give the servers' private addresses; or if they have none, add -a hosting=VPS")
+        return self
 
 
 def lab_servers(count: int, standby: int = 0) -> Servers:
@@ -55,65 +91,73 @@ def lab_servers(count: int, standby: int = 0) -> Servers:
     )
 
 
-def first_file(
-    name: str,
-    servers: Servers,
-    answers: Answers | None = None,
-    reasons: Iterable[str] = (),
-    rto_s: float = USUAL_RTO_S,
-) -> str:
-    """Return the text of a cluster file; ``reasons`` are the comments that come first.
+def app_folders(answers: Answers) -> dict[str, App]:
+    """Return each application by the name of its folder."""
+    apps = [each for each in answers.apps for _ in range(each.count)]
+    names = [slug(each.name.split()[-1] if each.software.fixed else each.name) for each in apps]
+    numbered = (f"{it}-{names[: at + 1].count(it)}" if names.count(it) > 1 else it for at, it in enumerate(names))
+    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(apps[0].software.sample, "app")], apps, strict=True))
 
-    With more than five servers, the database gets three of its own: more copies would only give its leader more work.
-    """
-    names = list(servers.hosts)
-    tiers = answers is not None and answers.database.in_cluster and len(names) > FOR_TWO
-    databases, apps = (names[:FEWEST], names[FEWEST:]) if tiers else (names, names)
-    layers = {"database": "{}", "uploads": "", "memory": ""}
-    return render(
+
+def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequence[Size] = ()) -> str:
+    """Return the text of a cluster file, which begins with the reasons for the ``sizes`` of its servers."""
+    load, count = load_of(answers), len(servers.hosts)
+    # Drills measure the layer that is called database.
+    databases = {each: slug(each.name) if at else "database" for at, each in enumerate(answers.databases)}
+    text = render(
         __package__,
         "cluster.yaml.j2",
         name=name,
         servers=servers,
         answers=answers,
-        reasons=reasons,
-        source=(answers.software if answers else UNKNOWN).folder,
-        on_apps=f", {_on(apps, names)}" if tiers else "",
+        planned=answers is not BARE,
+        sizes=sizes,
+        apps=app_folders(answers),
+        databases=databases,
+        caches=sorted({cache for each in answers.apps for cache in answers.caches(each)}),
+        on=_placement(servers, bool(databases)),
+        known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
+        connections=min(connections(answers), MOST_CONNECTIONS),
+        memory_mb=int(hot_gb(load) / max(1, len(databases))) * 1024,
+        logs={"days": ceil(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY}.100" if servers.in_lab and len(servers.standby) > 1 else "",
-        rto_s=rto_s,
-        durability=answers.loss.durability if answers else Durability.AVAILABILITY,
-        **(_layers(answers, names, databases, apps) if answers else layers),
+        rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
+        # Waiting for a replica costs so little that no plan does without it.
+        durability=Durability.PROTECTION if answers.loss is Loss.NEVER and count > 1 else Durability.AVAILABILITY,
     )
+    return _apart(text) if answers.app_count > 1 else text
 
 
-def _layers(answers: Answers, names: list[str], databases: list[str], apps: list[str]) -> dict[str, str]:
-    """Return the options of the layers that keep data. A database without an engine is planned as if migrated."""
-    load, database = load_of(answers), answers.database if answers.database.engine else DEFAULT_DATABASE
-    options = _mapping(
-        f"engine: {database.engine}",
-        # A fourth copy would let no more servers die than three do.
-        _on(databases if len(databases) == FOR_TWO else databases[:FEWEST], names),
-        "sync_replicas: 2" if database.sync_replicas and len(databases) == FOR_TWO else "",
-    )
-    return {
-        "database": options if answers.database.in_cluster else "",
-        "memory": database.memory.format(int(hot_gb(load)) * 1024) if hot_gb(load) >= 1 else "",
-        "uploads": _mapping("kind: files", _on(apps[:FEWEST], names)) if answers.has_uploads else "",
-        "logs": _mapping(f"keep: {ceil(answers.logs_s / DAY_S)}d", f"room: {min(load.logs_gb, 999_999)}gb"),
-    }
+def _apart(text: str) -> str:
+    """Rename layers until none collide: their ports and user numbers follow from a hash of their names."""
+    try:
+        spec_of(text)
+    except SpecError as error:
+        keys = {text.splitlines()[each.line - 1] for each in error.problems if "the same" in each.message}
+        if key := max((each for each in keys if each.endswith(":")), default=""):
+            return _apart(text.replace(f"\n{key}\n", f"\n{key[:-1]}b:\n"))
+    return text
+
+
+def _placement(servers: Servers, database: bool) -> dict[str, str]:
+    """Return the option `hosts` by kind of layer; "" for all hosts.
+
+    Of more than five servers, the database gets three of its own: more copies would only give its leader more work.
+    A fourth copy would let no more servers die than three do.
+    """
+    found: dict[str, list[str]] = {"app": [], "database": [], "files": [], "cache": []}
+    for names in (list(servers.hosts), list(servers.standby)):
+        apps = names[FEWEST:] if database and len(names) > FOR_TWO else names
+        copies = FOR_TWO if len(names) == FOR_TWO else FEWEST
+        for kind, hosts in zip(found, (apps, names[:copies], apps[:FEWEST], apps[:copies]), strict=True):
+            found[kind] += hosts
+    every = [*servers.hosts, *servers.standby]
+    return {kind: "" if hosts == every else f"hosts: [{', '.join(hosts)}]" for kind, hosts in found.items()}
 
 
 def spec_of(text: str) -> Spec:
     """Return the spec of a first file, whose application may not be there yet. Raises SpecError."""
     return parse(text, "cluster.yaml", lambda *_: "0" * 64)
-
-
-def _on(some: list[str], names: list[str]) -> str:
-    return "" if some == names else f"hosts: [{', '.join(some)}]"
-
-
-def _mapping(*options: str) -> str:
-    return f"{{{', '.join(filter(None, options))}}}"
 
 
 def stamped(text: str, stamp: str = _STAMP) -> str:

@@ -37,9 +37,12 @@ servers:
   - {processors: 64, memory_gb: 256, price: 640}
 disk_gb: 0.05           # one GB of SSD
 storage_gb: 0.01        # one GB of off-site backups
-balancer: 10            # the provider's load balancer
+balancer: 10            # the provider's load balancer, or DNS with health checks
+floating_address: 4     # at Hetzner or DigitalOcean
+own_disk_gb: 0.004      # one GB of mirrored SSD that you buy, over five years
+shared: 8               # shared hosting for one small site
 
-# The prices above are multiplied by:
+# The prices of servers are multiplied by:
 own: 1.5                # for your own servers: bought over five years, with power and room
 hyperscaler: 3          # at AWS, Azure or Google
 managed: 2              # for servers that a provider looks after
@@ -79,10 +82,17 @@ class Prices(Section):
     disk_gb: Price
     storage_gb: Price
     balancer: Price
+    floating_address: Price = 4
+    own_disk_gb: Price = 0.004
+    shared: Price = 8
     own: Price
     hyperscaler: Price
     managed: Price
     hour: Price
+
+    def money(self, price: float) -> Money:
+        """Return a price with the currency of this table."""
+        return Money(price, self.currency)
 
     def converted(self, money: Money) -> Money:
         """Return an amount in the currency of this table."""

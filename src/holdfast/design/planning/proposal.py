@@ -1,10 +1,12 @@
 """The result of planning: a load estimate, alternatives with their prices, and a verdict."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from enum import StrEnum
 
-from holdfast.design.planning.answers import Answers
+from holdfast.design.planning.answers import Answers, Loss
 from holdfast.design.planning.prices import Prices, ServerClass
+
+Costs = tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +45,6 @@ class Size:
         return f"{servers} with {has} and {self.disk_gb:,} GB of disk"
 
 
-class Kind(StrEnum):
-    """Ways to run an application. Holdfast builds the last two."""
-
-    HOSTED = "hosted"
-    SPARE = "spare"
-    MANAGED = "managed"
-    CLUSTER = "cluster"
-    TWO_SITES = "two sites"
-
-
 @dataclass(frozen=True, slots=True)
 class Alternative:
     """One way to run the application.
@@ -60,24 +52,20 @@ class Alternative:
     ``costs``: (item, price a month). ``outage_s``: after one server has died; infinite if it must come back.
     ``downtime_s``: in a usual year, with the outages of the place. ``survives``, ``work``: a sentence or two each.
     ``hours``: of work a month. ``misses``: the goals that it does not meet, as (key of the question, why).
+    ``loses``: the strictest goal for a dead server's data that it meets; None if all data is lost.
     """
 
-    kind: Kind
     name: str
     sizes: tuple[Size, ...]
-    costs: tuple[tuple[str, int], ...]
+    costs: Costs
     outage_s: float
     downtime_s: float
-    loses_data: bool
+    loses: Loss | None
     survives: str
     work: str
     hours: int
+    by_holdfast: bool = False
     misses: tuple[tuple[str, str], ...] = ()
-
-    @property
-    def by_holdfast(self) -> bool:
-        """Whether Holdfast builds it."""
-        return self.kind in (Kind.CLUSTER, Kind.TWO_SITES)
 
     @property
     def monthly(self) -> int:
@@ -90,27 +78,43 @@ class Alternative:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
-    """Why Holdfast does not fit (a clause that follows "because"), and what would (sentences)."""
+class Change:
+    """Other answers, by key, and what they ask of the customer."""
 
+    words: str
+    answers: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """A change that was planned, and the cluster that then meets all goals."""
+
+    change: Change
+    cluster: Alternative
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """The question at which Holdfast does not fit, why (a clause), what would (sentences), and changes to try."""
+
+    key: str
     because: str
     instead: str
+    changes: tuple[Change, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """All that follows from the answers.
+    """All that follows from the answers. Without ``refusals`` it fits, and its ``remedies`` save money.
 
-    ``cluster``: the one in the cluster file; None if no server is large enough. ``alternatives`` include it, the
-    cheapest first. Without ``refusals`` it fits. ``advice``: what to know before deciding, in sentences.
-    ``assumptions``: the answers that nobody gave, as (key, value).
+    ``cluster``: the one in the cluster file, if any can be built. ``alternatives`` include it, the cheapest first.
     """
 
     answers: Answers
     prices: Prices
     load: Load
-    cluster: Alternative | None
-    alternatives: tuple[Alternative, ...]
-    refusals: tuple[Refusal, ...]
-    advice: tuple[str, ...]
-    assumptions: tuple[tuple[str, str], ...]
+    cluster: Alternative | None = None
+    alternatives: tuple[Alternative, ...] = ()
+    advice: tuple[str, ...] = ()
+    refusals: tuple[Refusal, ...] = ()
+    remedies: tuple[Remedy, ...] = ()

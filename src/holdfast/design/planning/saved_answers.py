@@ -1,16 +1,22 @@
 """The answers and prices that are kept beside a cluster file."""
 
+import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from textwrap import wrap
 from typing import TypeVar
 
-from holdfast.design.errors import SpecError
+from holdfast.design import yamltext
+from holdfast.design.errors import Located, SpecError
 from holdfast.design.load import STDIN, cluster_text
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.prices import Prices, read_prices
-from holdfast.design.planning.questions import read_answers
+from holdfast.design.planning.questions import QUESTIONS
+from holdfast.design.planning.reading import checked, in_words, understood
 from holdfast.model.errors import UsageError
+from holdfast.model.fields import WordError
 
 T = TypeVar("T")
 
@@ -31,6 +37,48 @@ def load_prices(file: Path) -> Prices:
     """Return the prices beside a cluster file, else the usual ones. Raises SpecError."""
     path = file.parent / PRICES_FILE
     return _read(path, read_prices) if path.exists() else read_prices()
+
+
+def read_answers(text: str, file: str) -> Answers:
+    """Return the answers in a YAML text; ``file`` is its name in problems. Raises SpecError."""
+    root, malformed = yamltext.read(text, file)
+    if malformed or root is None or not isinstance(root.value, dict) or not root.value:
+        raise SpecError(
+            malformed or [Located(file, 1, 1, "this file contains no answers", "begin with software: PHP")]
+        )
+    given = {}
+    wrong: list[Located] = []
+    # The databases must fit the applications, so they are read last.
+    for key, entry in sorted(root.value.items(), key=lambda each: each[0] == "database"):
+        try:
+            given[key] = checked(key, _as_written(entry.node))
+            understood({} if wrong else given)
+        except WordError as error:
+            wrong.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
+    if wrong:
+        raise SpecError(wrong)
+    return understood(given)
+
+
+def _as_written(node: yamltext.Node) -> str:
+    """Return a value as it was typed: to YAML, 40.000 is forty."""
+    if isinstance(node.value, dict):
+        raise WordError("must be an answer or a list, not a mapping")
+    if isinstance(node.value, tuple):
+        return ", ".join(map(_as_written, node.value)) or "none"
+    return "" if node.value is None else getattr(node.value, "written", str(node.value))
+
+
+def answers_text(answers: Answers) -> str:
+    """Return the file that keeps answers in the words in which they were given, each below its question."""
+    lines = ["# Your answers to `holdfast init`. Change them and run it again. `holdfast describe` reads them, too."]
+    for key, question in QUESTIONS.items():
+        offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
+        lines += ["", *(f"# {each}" for each in wrap(f"{question.text} ({offered})", 114))]
+        text = answers.given.get(key, "")
+        written = text if re.fullmatch(r"\w[^:#]*", text) else json.dumps(text, ensure_ascii=False)
+        lines.append(f"{key}: {written if text else f' # assumed: {in_words(answers, key)}'}")
+    return "\n".join((*lines, ""))
 
 
 def _read(path: Path, reader: Callable[[str, str], T]) -> T:

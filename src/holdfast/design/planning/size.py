@@ -3,26 +3,27 @@
 from collections.abc import Iterator, Sequence
 from math import ceil, inf, prod
 
-from holdfast.design.planning.answers import Answers, Business, Counted, Traffic
+from holdfast.design.planning.answers import Answers, Business, Counted, Extra, Traffic
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
-from holdfast.design.planning.units import DAY_S, HOUR_S, rounded
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, rounded
 
 # The kinds of layers that take room on one server.
 Duties = frozenset[str]
 
-VISITS_PER_ORDER = 30
-REQUESTS_PER_VISIT = {
-    Business.SHOP: 8,
-    Business.SITE: 4,
-    Business.SERVICE: 40,
-    Business.ASSOCIATION: 5,
-    Business.RECORDS: 60,
-}
+# Most visitors of a shop only look. In a rush, and in any other business, people come in order to buy.
+VISITS_PER_ORDER, VISITS_PER_SURE_ORDER = 30, 5
+REQUESTS_PER_VISIT = {Business.SHOP: 8, Business.SITE: 4, Business.ASSOCIATION: 5, Business.WHOLESALE: 20}
+REQUESTS_PER_VISIT |= {Business.SERVICE: 40, Business.RECORDS: 60, Business.OTHER: 20}
+# Background jobs add to the work of requests. An idle application, worker or cache still takes memory.
+WITH_JOBS, IDLE_GB = 1.25, 0.25
+MOST_CONNECTIONS = 1000
 # The busiest hour's share of a day, and its busiest minutes as a multiple of its average.
 BUSY_HOUR, BUSY_MINUTES = 0.12, 2.0
 # Processors that are busier than this let visitors wait.
 FULL = 0.7
+# A disk that is fuller than this should be enlarged.
+DISK_FULL = 0.8
 # Measured (`benchmarks/price.py`, `benchmarks/idle.py`): a page's processor time on a cluster as a multiple of that
 # on one plain server, and the processors that a host with every layer keeps busy at rest.
 CLUSTER_PRICE, AT_REST = 1.25, 0.15
@@ -31,7 +32,7 @@ DATABASE_SHARE = 0.2
 # Disks are planned further ahead than processors: servers are easier to add than data is to move.
 YEARS = 3
 SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB = 2.0, 20, 8, 10
-LEAST_DISK_GB, LARGEST_DISK_GB = 40, 16_000
+LEAST_DISK_GB, LARGEST_DISK_GB = 40, 30_000
 # The share of the data that is best kept in memory, and the most that is worth it.
 HOT, MOST_HOT_GB = 0.1, 48
 # Multiples of the data: with its log and with indexes being rebuilt; and two weeks of compressed backups.
@@ -41,19 +42,17 @@ LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 
 def load_of(answers: Answers) -> Load:
     """Return the load to plan for."""
-    traffic = answers.traffic
-    counting, timing = tuple(_to_requests(traffic, answers.business)), tuple(_to_busy_minutes(traffic.period_s))
-    ahead = ((answers.peak, "on the busiest day"), (answers.growth, "in a year"))
-    average_per_s = traffic.count / traffic.period_s * prod(each for each, _ in counting)
-    today_per_s = busy_per_s(traffic, answers.business) * answers.peak
-    per_day = average_per_s * (DAY_S if traffic.period_s >= DAY_S else HOUR_S / BUSY_HOUR) * answers.growth
-    steps = ((f"× {round(each, 2):g}", why) for each, why in (*counting, *timing, *ahead))
+    traffic, usual = answers.rush or answers.traffic, answers.traffic
+    ahead = [(answers.peak, "on the busiest day")] * (not answers.rush) + [(answers.growth, "in a year")]
+    steps = ((f"× {round(each, 2):g}", why) for each, why in (*_factors(traffic, answers.business), *ahead))
     per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] * (traffic.period_s > 1)
+    usual_per_s = busy_per_s(usual, answers.business)
+    per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * answers.growth
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
     return Load(
-        today_per_s,
-        today_per_s * answers.growth,
-        ((str(traffic), "usually"), *per_second, *steps),
+        usual_per_s * answers.peak,
+        usual_per_s * answers.peak * answers.growth,
+        ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
         answers.data_gb + YEARS * answers.data_growth_gb,
         answers.uploads_gb + YEARS * answers.uploads_growth_gb,
         _up(lines * LINE_GB, LEAST_LOGS_GB),
@@ -62,27 +61,31 @@ def load_of(answers: Answers) -> Load:
 
 def busy_per_s(traffic: Traffic, business: Business) -> float:
     """Return the requests a second in the busiest minutes of a day with this traffic."""
-    factors = (*_to_requests(traffic, business), *_to_busy_minutes(traffic.period_s))
-    return traffic.count / traffic.period_s * prod(each for each, _ in factors)
+    return traffic.count / traffic.period_s * prod(each for each, _ in _factors(traffic, business))
 
 
-def _to_requests(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
+def _factors(traffic: Traffic, business: Business) -> Iterator[tuple[float, str]]:
+    if traffic.counted is Counted.ONLINE:
+        yield 0.1, "requests a second from each"
     if traffic.counted is Counted.ORDERS:
-        yield VISITS_PER_ORDER, "visits per order"
+        browsing = business in (Business.SHOP, Business.SITE) and traffic.period_s > HOUR_S
+        yield VISITS_PER_ORDER if browsing else VISITS_PER_SURE_ORDER, "visits per order"
     if traffic.counted in (Counted.ORDERS, Counted.VISITS):
         yield REQUESTS_PER_VISIT[business], "requests per visit"
-
-
-def _to_busy_minutes(period_s: float) -> Iterator[tuple[float, str]]:
-    if period_s >= DAY_S:
+    if traffic.period_s >= DAY_S:
         yield BUSY_HOUR * 24, f"in the busiest hour ({BUSY_HOUR * 100:.0f} % of the day's traffic)"
-    if period_s >= HOUR_S:
-        yield BUSY_MINUTES, "in the busiest minutes"
+    if traffic.period_s > MINUTE_S or (traffic.counted is Counted.ORDERS and traffic.period_s == MINUTE_S):
+        yield BUSY_MINUTES, "in the busiest moments"
 
 
 def processors(answers: Answers, load: Load) -> float:
-    """Return how many processors the application and its database need together."""
-    return load.planned_per_s * answers.page_ms / 1000 / FULL
+    """Return how many processors the applications, their workers and their databases need together."""
+    return load.planned_per_s * answers.page_ms / 1000 / FULL * (WITH_JOBS if Extra.QUEUE in answers.extras else 1)
+
+
+def connections(answers: Answers) -> int:
+    """Return how many connections a database must allow: four for each busy processor, ten for each application."""
+    return _up(4 * processors(answers, load_of(answers)) + 10 * answers.app_count, 100)
 
 
 def hot_gb(load: Load) -> float:
@@ -105,6 +108,7 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
     needed = processors(answers, load) * (1 if "page_ms" in answers.given else CLUSTER_PRICE)
     serving = max(1, sum("app" in each for each in hosts) - dead)
     has_database = any("database" in each for each in hosts)
+    worker_gb = max(each.software.worker_gb for each in answers.apps)
     roles = [_role(each, has_database) for each in hosts]
     for role in dict.fromkeys(roles):
         alike = [each for each, its in zip(hosts, roles, strict=True) if its == role]
@@ -113,32 +117,26 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         busy = needed * (app_share + database * DATABASE_SHARE)
         memory = {
             "the system": SYSTEM_MEMORY_GB,
-            "the application": app * max(2, needed * app_share) * answers.software.worker_gb,
-            "the database's cache": database * hot_gb(load),
+            "applications": app * (max(2, needed * app_share) * worker_gb + IDLE_GB * (answers.app_count - 1)),
+            "caches and queues": app * IDLE_GB * sum(len(answers.caches(it)) * it.count for it in answers.apps),
+            "a staging copy": app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
+            "the database's cache": database * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
-        disk = max((_disk(load, each, has_database) for each in alike), key=lambda each: sum(each.values()))
+        disk = max((_disk(answers, load, each, has_database) for each in alike), key=lambda each: sum(each.values()))
         least = busy + AT_REST
         able = [it for it in prices.servers if it.processors >= least and it.memory_gb >= sum(memory.values())]
-        if not able or sum(disk.values()) > LARGEST_DISK_GB:
+        if not able or sum(disk.values()) > LARGEST_DISK_GB * DISK_FULL:
             return ()
         server = min(able, key=lambda each: each.price)
-        spare = any(least <= each.processors < server.processors for each in prices.servers)
-        why_more = "; the others come with the cheapest server that has enough memory" * spare
         reasons = (
-            ("processors", _why_busy(busy and least, serving * app, database) + why_more),
+            ("processors", _why_busy(busy and least, serving * app, database)),
             ("memory", _shares(memory)),
-            ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}"),
+            ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}; a fifth stays free"),
         )
-        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()), 20))
+        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()) / DISK_FULL, 20))
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
         found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons))
     return tuple(found)
-
-
-def fullest_disk_gb(load: Load, database: bool) -> float:
-    """Return the largest disk of a cluster whose database has servers of its own."""
-    roles = [frozenset({"files", "backup", "logs", "metrics"}), *[frozenset({"database"})] * database]
-    return max(sum(_disk(load, each, database).values()) for each in roles)
 
 
 def _role(duties: Duties, has_database: bool) -> str:
@@ -151,13 +149,19 @@ def _role(duties: Duties, has_database: bool) -> str:
     return " and ".join(name for kind, name in names.items() if kind in duties) or "auxiliary"
 
 
-def _disk(load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
+def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
     uses = (
         ("database", "the database with room to work", WORKING * load.data_gb),
         ("database", "a restore test", load.data_gb),
         ("files", "uploads", load.uploads_gb),
         ("backup", "backups", backups_gb(load, has_database)),
-        ("logs", "logs", load.logs_gb),
+        ("app", "releases", answers.app_count - 1),
+        (
+            "app",
+            "a staging copy",
+            (load.data_gb + load.uploads_gb) / answers.app_count * (Extra.STAGING in answers.extras),
+        ),
+        ("logs", "logs and their archive", load.logs_gb * (1 + (load.logs_gb > LEAST_LOGS_GB))),
         ("metrics", "metrics", METRICS_GB),
     )
     return {"the system": SYSTEM_DISK_GB, **{what: size for kind, what, size in uses if kind in duties}}

@@ -5,133 +5,121 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database as its users call it; ``words`` is the pattern that finds it in an answer.
+    """A database as its users call it. ``instead``: what protects it, if Holdfast has no ``engine`` for it.
 
-    ``engine``: the one that serves it, "" for none. ``memory``: the option that gives it so many MB for its cache.
-    ``sync_replicas``, ``early_failover``: whether the engine has these options.
-    ``instead``: what keeps it running if Holdfast does not.
+    ``memory``: the option that gives it so many MB for its cache. ``connections``: how many it allows by default.
     """
 
     name: str
-    words: str
     engine: str = ""
     memory: str = ""
-    sync_replicas: bool = False
-    early_failover: bool = False
+    connections: int = 0
     instead: str = ""
-
-    @property
-    def in_cluster(self) -> bool:
-        """Whether a plan has to provide for it."""
-        return bool(self.engine or self.instead)
 
     def __str__(self) -> str:
         return self.name
+
+
+DEFAULT_DATABASE = Database("PostgreSQL", "postgres", "parameters: {{shared_buffers: {}MB}}", 200)
+MYSQL = Database("MySQL", "galera", "buffer_pool: {}mb", 500)
+MYSQL_ADVICE = "MySQL here means MariaDB with Galera, which differs a little and requires TLS. Try an import early."
+NO_DATABASE, EXTERNAL = Database("none"), Database("external")
+SQLITE = Database("SQLite", instead="continuous off-site backups, such as Litestream's, on one server")
+DATABASES = {
+    DEFAULT_DATABASE: "also: Postgres, PostGIS",
+    MYSQL: "also: MariaDB, Percona",
+    NO_DATABASE: "",
+    EXTERNAL: "somebody else runs it, and will go on doing so",
+    SQLITE: "",
+    Database("SQL Server", instead="log shipping or an Always On availability group"): "also: MSSQL",
+    Database("Oracle", instead="Oracle Data Guard"): "",
+    Database("MongoDB", instead="a replica set, or rent it as a managed service"): "",
+    Database("another database", instead="its maker's replication"): ": other, Access, Db2, Firebird, Cassandra",
+}
+CACHE_WORDS = "a cache for sessions or pages: Redis"
 
 
 @dataclass(frozen=True, slots=True)
 class Software:
-    """A kind of application; ``words`` is the pattern that finds it in an answer.
+    """A kind of application. ``sample``: the first application that stands in for it. ``database``: the usual one.
 
     ``page_ms``: processor time for one page with its queries. ``worker_gb``: its memory for each processor. Both are
-    rules of thumb. ``database``: the usual one. ``start``: the options of a layer that runs it. ``tried``: whether
-    one of the examples is such an application. ``folder``: the first application that `init` writes for it.
+    rules of thumb. ``unfit``: why Holdfast cannot run it; ``advice`` then says what to do instead.
     """
 
     name: str
-    words: str
-    page_ms: float
-    database: Database
-    start: str = ""
+    page_ms: float = 50
+    sample: str = "python"
+    database: Database = DEFAULT_DATABASE
     worker_gb: float = 0.5
-    tried: bool = True
-    folder: str = "app"
+    advice: str = ""
+    unfit: str = ""
 
     @property
     def hosted(self) -> bool:
-        """Whether it is PHP, which every hosting company runs."""
-        return self.folder != "app"
+        """Whether every web host runs it."""
+        return self.sample in ("wordpress", "php")
+
+    @property
+    def fixed(self) -> bool:
+        """Whether its needs are known: the usual database, and no job queue."""
+        return self.sample == "wordpress" or self.database is NO_DATABASE
 
     def __str__(self) -> str:
         return self.name
 
 
-DEFAULT_DATABASE = Database(
-    "PostgreSQL",
-    "postgresql|postgres?|pg|postgis",
-    "postgres",
-    "parameters: {{shared_buffers: {}MB}}",
-    sync_replicas=True,
-    early_failover=True,
+_PLUGINS = "You will update WordPress and its plugins on a staging copy or by a release, not on the live site."
+_PHP = "The servers have PHP 8.4 only, and code is read-only there. Check that your version and plugins allow both."
+_OLD = (
+    "The servers have PHP 8.4 only, so old code must be ported first; that work is not in the price. "
+    "`holdfast check` finds code that PHP 8.4 refuses."
 )
-MYSQL = Database("MySQL/MariaDB", "my ?sql|maria ?db|percona", "galera", "buffer_pool: {}mb")
-MYSQL_ADVICE = "The database will be MariaDB with Galera, which differs a little from MySQL. Try an import early."
-NO_DATABASE = Database("none", "none|no database|^no$")
-EXTERNAL = Database("external", "external")
-SQLITE = Database("SQLite", "sqlite", instead="one server with a warm spare")
-DATABASES = (
-    DEFAULT_DATABASE,
-    MYSQL,
-    Database("Oracle", "oracle", instead="Oracle Data Guard"),
-    Database("SQL Server", "(ms ?)?sql ?server|ms ?sql", instead="an Always On availability group"),
-    Database("MongoDB", "mongo(db)?", instead="a MongoDB replica set"),
-    SQLITE,
-    Database(
-        "another database", "(an)?other|access|db2|firebird|cassandra|dynamodb", instead="its maker's replication"
-    ),
-    EXTERNAL,
-    NO_DATABASE,
+_UNTRIED = "Holdfast has no tested example for {}. It runs as an ordinary program: try yours in a lab."
+_IMAGE = "A container cannot use shared folders, so its uploads belong in object storage. You patch its image."
+_OTHER = (
+    "Holdfast does not know your software. This plan holds only if it runs on Debian 13, speaks HTTP, and can run on "
+    "several servers at once. Ask its maker."
 )
-
-WOOCOMMERCE = Software("WooCommerce", "woo ?commerce", 300, MYSQL, folder="wordpress")
-WORDPRESS = Software("WordPress", "word ?press", 150, MYSQL, folder="wordpress")
-PHP = Software(
-    "PHP",
-    "php|laravel|symfony|drupal|joomla|typo3|moodle|nextcloud",
-    100,
-    MYSQL,
-    folder="site",
-)
-CONTAINER = Software(
-    "a container", "containers?|docker|podman", 50, DEFAULT_DATABASE, "source: app, image: Containerfile"
-)
-PACKAGE = Software(
-    "a Debian package", "(debian|deb|apt) package", 50, DEFAULT_DATABASE, "package: NAME, command: NAME"
-)
-WINDOWS = Software("a Windows program", r"windows|iis|(asp)?\.net framework", 50, DEFAULT_DATABASE, tried=False)
-OTHER = Software(
-    "another program",
-    "(an)?other|custom|odoo|python|flask|fastapi|go|golang|rust|elixir|static",
-    30,
-    DEFAULT_DATABASE,
-)
-BOUGHT = Software("a vendor's package", "vendor|package|bought", 100, DEFAULT_DATABASE, worker_gb=1.0)
-UNKNOWN = Software("unknown software", "unknown", 50, DEFAULT_DATABASE)
-SOFTWARE = (
-    WOOCOMMERCE,
-    WORDPRESS,
+WORDPRESS = Software("WordPress", 150, "wordpress", MYSQL, advice=_PLUGINS)
+WOOCOMMERCE = Software("WooCommerce", 300, "wordpress", MYSQL, advice=_PLUGINS)
+OLD_PHP = Software("old PHP", 100, "php", MYSQL, advice=_OLD)
+OTHER = Software("other", 100, worker_gb=1.0, advice=_OTHER)
+PHP = Software("PHP", 100, "php", MYSQL, advice=_PHP)
+CONTAINER = Software("container", sample="container", advice=_IMAGE)
+SOFTWARE = {
+    WORDPRESS: "",
+    WOOCOMMERCE: ": WordPress with WooCommerce",
+    PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki",
+    Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
+    OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
+    Software("Python"): ": Django, Flask, FastAPI",
+    Software("Node.js", 20, "node"): ": Node, Express, Next.js",
+    Software("Rails", 80, worker_gb=0.75, advice=_UNTRIED.format("your own Rails code")): ": Ruby, Ruby on Rails",
+    Software("Java", 30, worker_gb=1.0, advice=_UNTRIED.format("Java")): ": Spring Boot, Tomcat, Kotlin",
+    Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
+    CONTAINER: "one image that serves HTTP: Docker",
+    Software("static", 2, "php", NO_DATABASE, 0.1): "only files: HTML",
+    OTHER: "any other web application for Linux",
     Software(
-        "Django",
-        "django",
-        50,
-        DEFAULT_DATABASE,
-        "source: app, command: gunicorn wsgi, before_release: python manage.py migrate",
-    ),
-    Software("Rails", "rails|ruby", 80, DEFAULT_DATABASE, CONTAINER.start, 0.75, tried=False),
+        "Windows",
+        unfit="your application needs Windows, and Holdfast runs on Debian only",
+        advice="Ask its maker for a hosted version. If it stays with you, keep daily off-site backups of the whole "
+        "server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
+    ): "needs Windows, as older C# does: IIS, .NET Framework",
     Software(
-        "Node.js",
-        r"(node|next)(\.?js)?|express",
-        20,
-        DEFAULT_DATABASE,
-        "source: app, command: node server.js",
-    ),
-    Software("Java", "java|spring|tomcat|kotlin", 30, DEFAULT_DATABASE, CONTAINER.start, 1.0, tried=False),
-    WINDOWS,
-    Software(".NET Core", r"(asp\.|\.|dot)net ?(core|[5-9]|10)", 20, DEFAULT_DATABASE, CONTAINER.start, tried=False),
-    Software("a PHP shop system", "php shop system|magento|shopware|prestashop", 300, MYSQL, folder="site"),
-    PHP,
-    CONTAINER,
-    PACKAGE,
-    BOUGHT,
-    OTHER,
-)
+        "not HTTP",
+        unfit="it balances and fails over web applications only, and yours does not speak HTTP",
+        advice="Rent it from a provider that specialises in it, or run it on one server with off-site backups.",
+    ): ": game server, Minecraft, mail server, file server, telephony, MQTT",
+    Software(
+        "hosted",
+        unfit="a hosted service runs on its maker's servers, and cannot be moved to yours",
+        advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
+    ): "a service that you subscribe to: Shopify, Wix, Squarespace",
+    Software(
+        "appliance",
+        unfit="your software runs as a single instance, or brings its own database and services",
+        advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
+    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins",
+}

@@ -1,58 +1,76 @@
-"""Numbers, sizes, times and choices as people write them.
+"""Numbers, sizes and times as people write them.
 
 Each reader understands the whole text or raises WordError. What could mean two things is refused, with both.
 """
 
 import math
 import re
-from collections.abc import Collection, Mapping
-from typing import TypeVar
+import unicodedata
 
 from holdfast.model.fields import WordError, shown
-
-T = TypeVar("T")
 
 MINUTE_S, HOUR_S, DAY_S = 60.0, 3600.0, 86400.0
 YEAR_S = 365 * DAY_S
 MONTH_S = YEAR_S / 12
 
 _DIGITS = r"[0-9](?:[0-9.,_' ]{0,20}[0-9])?(?:e[0-9])?"
-_MULTIPLES = {"k": 1e3, "thousand": 1e3, "m": 1e6, "mio": 1e6, "million": 1e6, "billion": 1e9}
+_MULTIPLES = {"hundred": 100, "k": 1e3, "thousand": 1e3, "m": 1e6, "mio": 1e6, "million": 1e6, "billion": 1e9}
 NUMBER = rf"{_DIGITS}(?: ?(?:{'|'.join(_MULTIPLES)})\b)?"
 _TIMES = {
     "ms|milliseconds?": 0.001,
     "s|secs?|seconds?": 1.0,
     "m|mins?|minutes?": MINUTE_S,
     "h|hrs?|hours?|hourly": HOUR_S,
-    "d|days?|daily": DAY_S,
+    "d|(work(ing)? ?|business |school |week)?days?|daily": DAY_S,
     "w|weeks?|weekly": 7 * DAY_S,
     "mo|months?|monthly": MONTH_S,
+    "quarters?": 3 * MONTH_S,
     "y|yrs?|years?|yearly": YEAR_S,
 }
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
-_SPELLED = {"half an?": 0.5, "an?|one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "ten": 10}
+_FACTORS = {"no|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?": 1.1}
+_FACTORS |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
+_SPELLED = {
+    "half an?": 0.5,
+    "(?:a )?few|several": 3,
+    "a couple of": 2,
+    "a dozen": 12,
+    "an?(?= (?:million|thousand))": 1,
+}
+_SPELLED |= {
+    word: at for at, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), start=1)
+}
 _HEDGE = (
-    r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|at most|up to|under|less than|(?:not?|never) more than"
-    r"|max\.?) |[~<] ?)+| (?:at most|or so)$"
+    r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than"
+    r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|is fine|is ok)$"
 )
-_NEGATION = r"\b(?:no|not|never|without|except|\w+n't)\b"
+NEGATION = r"\b(?:no|not|never|without|except|\w+n't)\b"
 
 
 def plain(text: str) -> str:
-    """Return a text in small letters, with single spaces, and without "about" and the like."""
-    return re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
+    """Return a text in small letters, with numbers in digits, and without "about" and the like."""
+    text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
+    for words, value in _SPELLED.items():
+        text = re.sub(rf"\b(?:{words})(?= |$)", str(value), text)
+    return text
 
 
-def unclear(text: str, examples: str) -> WordError:
+def slug(text: str) -> str:
+    """Return a text as the name of a cluster or a layer; "" if it has no Latin letter."""
+    letters = unicodedata.normalize("NFKD", text.casefold()).encode("ascii", "ignore").decode()
+    return re.sub("[^a-z0-9]+", "-", letters.replace(".", "")).lstrip("-0123456789")[:31].rstrip("-")
+
+
+def unclear(text: str) -> WordError:
     """Return the error for a text that is not understood."""
-    return WordError(f"{shown(text)} is not clear", f"write for example {examples}")
+    return WordError(f"{shown(text)} is not clear")
 
 
 def number(text: str, whole: bool = False) -> float:
     """Return a number in English or continental notation. ``whole``: it counts things, so 1.500 is 1500."""
-    found = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", _in_digits(text))
+    found = re.fullmatch(rf"({_DIGITS}) ?({'|'.join(_MULTIPLES)})?", text)
     if not found:
-        raise unclear(text, "3")
+        raise unclear(text)
     digits, times = found[1], _MULTIPLES.get(found[2], 1)
     if re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", digits) and not (whole and times == 1):
         small = float(digits.replace(",", "."))
@@ -60,53 +78,48 @@ def number(text: str, whole: bool = False) -> float:
     if grouped := re.fullmatch(r"([1-9][0-9]{0,2}([.,_' ])[0-9]{3}(?:\2[0-9]{3})*)((?!\2)[.,][0-9]+)?", digits):
         digits = grouped[1].replace(grouped[2], "") + (grouped[3] or "")
     if not re.fullmatch(r"[0-9]+([.,][0-9]+)?(e[0-9])?", digits):
-        raise unclear(text, "40000 or 1.5")
+        raise unclear(text)
     return float(digits.replace(",", ".")) * times
 
 
 def time_s(text: str) -> float:
     """Return a length of time: 90s, 1 hour, 1h30m, half a day."""
-    part, written = rf"({_DIGITS}) ?([a-z]+)(?: and | )?", _in_digits(text)
+    part, written = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^an? ", "1 ", text)
     if re.fullmatch("0|zero|none|never", written):
         return 0.0
     if re.fullmatch(_DIGITS, written):
         raise WordError(f"{written} needs a unit", f"write {written} seconds, {written} minutes or {written} hours")
     parts = re.findall(part, written)
     if not parts or re.sub(part, "", written) or not all(_unit_s(unit) for _, unit in parts):
-        raise unclear(text, "30 seconds, 5 minutes, 4 hours or 2 days")
+        raise unclear(text)
     return sum(number(digits) * _unit_s(unit) for digits, unit in parts)
 
 
 def size_gb(text: str) -> float:
-    """Return an amount of data: 500 MB, 1,5 TB, 15 GB of photographs."""
+    """Return an amount of data: 500 MB, 1,5 TB."""
     if re.fullmatch("0|no|none|nothing", text):
         return 0.0
     if re.fullmatch(_DIGITS, text):
         raise WordError(f"{text} needs a unit", f"write {text} MB, {text} GB or {text} TB")
-    what = "(?: of)? (?:data|rows|files|uploads|photos|photographs|pictures|images|videos?|documents|pdfs|scans)"
-    found = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|(?<=[gt]))(?:{what})?", _in_digits(text))
+    found = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|(?<=[gt]))", text)
     if not found:
-        raise unclear(text, "500 MB, 15 GB or 1 TB")
+        raise unclear(text)
     binary = 1.024 ** (list(_SIZES_GB).index(found[2]) + 1) if found[3] == "ib" else 1.0
     return number(found[1]) * _SIZES_GB[found[2]] * binary
 
 
 def per(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
-    found = re.fullmatch(r"(.+?)(?: ?/ ?| (?:in an?|an?|per|each|every) | (?=\w+ly$))([a-z]+)", text)
+    joint = r" ?/ ?| (?:(?:in|within|over|on)(?: an?| the first)?|an?|per|each|every) | (?=\w+ly$)"
+    found = re.fullmatch(rf"(.+?)(?:{joint})({_DIGITS})? ?([a-z]+(?: day)?)", text)
     # "/m" may be a minute or a month.
-    period_s = _unit_s(found[2]) if found and found[2] != "m" else 0.0
+    period_s = number(found[2] or "1") * _unit_s(found[3]) if found and found[3] != "m" else 0.0
     return (found[1], period_s) if found and period_s else (text, 0.0)
 
 
 def factor(text: str) -> float:
     """Return how many times as much: 3, x10, twice, 20 % more."""
-    for words, value in {
-        "no|none|flat|(the )?same": 1.0,
-        "twice|doubles?|doubling": 2.0,
-        "triples?": 3.0,
-        "tenfold": 10.0,
-    }.items():
+    for words, value in _FACTORS.items():
         if re.fullmatch(f"({words})( as (many|much))?", text):
             return value
     if found := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
@@ -114,27 +127,9 @@ def factor(text: str) -> float:
         if share > 1 and not (found[1] or found[3]):
             raise WordError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
-    if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?(?: as (?:many|much))?", _in_digits(text)):
+    if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?(?: as (?:many|much))?", text):
         return number(found[1])
-    raise unclear(text, "3 times or 20 % more")
-
-
-def choice(text: str, patterns: Mapping[T, str], general: Collection[T] = ()) -> T:
-    """Return the one choice whose words are in a text. Earlier choices take their words first.
-
-    A ``general`` choice gives way to any other: "WordPress, in PHP" is WordPress.
-    """
-    found, rest = [], text
-    for each, pattern in patterns.items():
-        rest, count = re.subn(rf"(?<!\w)(?:{pattern})(?![a-z])", " ", rest)
-        if count:
-            found.append(each)
-    found = [each for each in found if each not in general] or found[:1]
-    if len(found) > 1:
-        raise WordError(f"{shown(text)} may mean {' or '.join(map(str, found))}", "name one of them")
-    if not found or re.search(_NEGATION, rest):
-        raise WordError(f"{shown(text)} is not clear", f"choose from: {', '.join(map(str, patterns))}")
-    return found[0]
+    raise unclear(text)
 
 
 def amount(length_s: float) -> str:
@@ -154,9 +149,3 @@ def rounded(value: float) -> str:
 
 def _unit_s(word: str) -> float:
     return next((length_s for words, length_s in _TIMES.items() if re.fullmatch(words, word)), 0.0)
-
-
-def _in_digits(text: str) -> str:
-    for words, value in _SPELLED.items():
-        text = re.sub(rf"^(?:{words})(?= |$)", str(value), text)
-    return text

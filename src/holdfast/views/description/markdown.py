@@ -7,6 +7,7 @@ from holdfast import __version__
 from holdfast.design.design import Design
 from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S
 from holdfast.design.planning.questions import QUESTIONS
+from holdfast.design.planning.reading import assumptions
 from holdfast.design.planning.units import amount
 from holdfast.design.site_findings import ports_between, site_weaknesses
 from holdfast.model.grouping import grouped
@@ -152,7 +153,8 @@ def _monitoring(subject: Subject) -> Iterator[str]:
 
 
 def _moves(subject: Subject) -> Iterator[str]:
-    if subject.proposal and (database := subject.proposal.answers.database).instead:
+    apps = subject.proposal.answers.apps if subject.proposal else ()
+    for database in dict.fromkeys(each.database for each in apps if each.database.instead):
         yield f"Holdfast cannot import {database}. Converting it is a project of its own, and not part of this plan."
     outages = {name: move_outage_words(subject.main, name, move) for name, move in subject.moves.items()}
     if not outages:
@@ -195,11 +197,11 @@ def _other_risks(subject: Subject) -> Iterator[str]:
 
 def _assumptions(subject: Subject) -> Iterator[str]:
     yield bullets(map(prose, (*_premises(subject), *_downtime(subject), *subject.notes(Topic.ASSUMPTIONS))))
-    if subject.proposal and (assumed := subject.proposal.assumptions):
+    if subject.proposal and (assumed := assumptions(subject.proposal.answers)):
         yield "These questions were not answered. If a value is wrong, correct it in `answers.yaml`."
         yield table(
             ("Key", "Question", "Assumed"),
-            ((key, QUESTIONS[key].text.replace("`", ""), value) for key, value in assumed),
+            ((key, QUESTIONS[key].text, value) for key, value in assumed),
         )
 
 

@@ -3,13 +3,12 @@
 from collections.abc import Iterator
 from math import isinf, log
 
-from holdfast.design.planning.proposal import Alternative, Kind, Proposal
+from holdfast.design.planning.proposal import Alternative, Proposal
+from holdfast.design.planning.size import DISK_FULL, FULL
 from holdfast.design.planning.units import amount, rounded
 from holdfast.views.report.markdown import bullets, plain, table
 from holdfast.views.text import capital, counted
 
-# Order larger servers at this share of the capacity: that leaves time to get them.
-GROW_AT = 0.8
 HORIZON_MONTHS = 36
 
 
@@ -55,11 +54,13 @@ def capacity(proposal: Proposal) -> Iterator[str]:
         f"**Headroom.** The cluster can take about {rounded(most)} requests a second{limit}. Today's peak uses "
         f"{today} of that, and next year's {planned}. Holdfast has not checked that your servers have this size."
     )
-    more = proposal.answers.database.in_cluster and cluster.kind is Kind.CLUSTER
+    largest = weakest.server.processors == max(each.processors for each in proposal.prices.servers)
+    how = "There is no larger server in the price table, so plan again" if largest else "Move to larger servers"
+    more = bool(proposal.answers.databases) and "standby" not in weakest.role
     yield (
-        f"**When to grow.** Order larger servers when a disk is {GROW_AT:.0%} full, or when peaks reach "
-        f"{rounded(GROW_AT * most)} requests a second. "
-        f"{_when(GROW_AT * most / found.today_per_s, proposal.answers.growth)}"
+        f"**When to grow.** {how} when peaks exceed {rounded(most)} requests a second; the processors are then "
+        f"{FULL:.0%} busy. {_when(most / found.today_per_s, proposal.answers.growth)} "
+        f"Enlarge a disk when it is {DISK_FULL:.0%} full."
         + " More servers help the application, but do not speed up writes to the database."
         * more
     )
@@ -71,8 +72,6 @@ def _share(part: float) -> str:
 
 def _when(room: float, growth: float) -> str:
     """Say when traffic will be ``room`` times today's, if each year multiplies it by ``growth``."""
-    if room <= 1:
-        return "Today's peak is there already."
     if growth <= 1 or (months := 12 * log(room) / log(growth)) > HORIZON_MONTHS:
         return f"At the expected growth, such peaks are more than {HORIZON_MONTHS // 12} years away."
     return f"At the expected growth, such peaks are about {counted(max(1, round(months)), 'month')} away."

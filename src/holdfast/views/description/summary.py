@@ -2,26 +2,29 @@
 
 from collections.abc import Iterator
 
-from holdfast.design.planning.alternatives import balancer_s
+from holdfast.design.planning.alternatives import entry_s
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
-from holdfast.design.planning.questions import in_words
-from holdfast.design.planning.software import EXTERNAL, OTHER, UNKNOWN
+from holdfast.design.planning.reading import assumptions, in_words
+from holdfast.design.planning.software import EXTERNAL
 from holdfast.design.planning.units import amount, rounded
-from holdfast.design.planning.verdict import cheaper_way, guessed
+from holdfast.design.planning.verdict import other_way
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import LASTING
+from holdfast.soak.record import read_record
 from holdfast.views.description.evidence import checks, evidence_words
 from holdfast.views.description.move import move_outage_words
 from holdfast.views.description.proposal import capacity_per_s, money, outage_length
 from holdfast.views.description.situations import lost_words, situations, uploads_words, worst
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import noticed_words
+from holdfast.views.proposal import open_points, purchase, remedy_words
 from holdfast.views.report.markdown import bullets, plain, prose, table
 from holdfast.views.text import capital, counted, joined
 
 Goal = tuple[str, str, str, bool]
 MET, MISSED = "✓ met", "✗ MISSED"
+LOSSES = {Loss.DAY: "up to a day", Loss.HOUR: "up to an hour", Loss.SECONDS: "a few seconds"}
 FIRE = "Protection against fire"
 
 
@@ -37,7 +40,8 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
         yield f"**The cost.** {' '.join(_cost(subject, proposal, proposal.cluster))}"
     if proposal:
         yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
-        yield bullets(prose(f"{capital(each.because)}. {each.instead}") for each in proposal.refusals)
+        yield bullets(prose(f"{capital(each.because)}. {each.instead}".strip()) for each in proposal.refusals)
+        yield bullets(prose(f"{remedy_words(proposal, each)} for `holdfast init`.") for each in proposal.remedies)
     yield picture
     if proposal and proposal.cluster:
         yield "## Goals"
@@ -64,14 +68,12 @@ def _shortfalls(subject: Subject) -> Iterator[str]:
 
 def _scenario(proposal: Proposal) -> str:
     answers = proposal.answers
-    built = f", built with {answers.software}," if answers.software not in (OTHER, UNKNOWN) else ""
     stored = {"in its database": answers.data_gb, "of uploads": answers.uploads_gb}
     holds = joined([f"{size:,g} GB {what}" for what, size in stored.items() if size])
     growth = f"{answers.growth:.4g}-fold growth" if answers.growth >= 2 else f"{answers.growth - 1:.0%} growth"
-    business = answers.business.in_words if "business" in answers.given else "the application"
-    peaks = f", and for peak days with {answers.peak:g} times the usual traffic" * (answers.peak > 1)
+    peaks = f", and for peaks of {answers.rush or f'{answers.peak:g} times the usual traffic'}" * (answers.peak > 1)
     return (
-        f"{capital(business)}{built} handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
+        f"The service runs {answers}. It handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
         f"for {growth if answers.growth > 1 else 'no growth'} within a year{peaks}."
     )
 
@@ -89,10 +91,10 @@ def _design(subject: Subject) -> Iterator[str]:
         where = " at the main site" if spec.other else ""
         yield f"If any one fails{where}, the others take over automatically{within}."
         if subject.proposal and (cluster := subject.proposal.cluster) and cluster.outage_s > longest_s:
-            yield f"Behind your provider's load balancer, allow {amount(cluster.outage_s)}."
+            yield f"At your provider, allow {amount(cluster.outage_s)}."
         if spec.entry.vip and spec.entry.announce and spec.entry.moved_by_provider:
             yield f"This assumes that your provider moves the address within {amount(spec.entry.announce.takes_s)}."
-    if subject.proposal and subject.proposal.answers.database is EXTERNAL:
+    if subject.proposal and any(each.database is EXTERNAL for each in subject.proposal.answers.apps):
         yield "Your database is not in the cluster: no figure here includes its failures, backups or costs."
     if subject.folders or not subject.proposal or subject.proposal.answers.has_uploads:
         yield from uploads_words(subject)
@@ -104,6 +106,7 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
         f"{money(proposal, cluster.with_work(proposal.prices))} in all, at {money(proposal, proposal.prices.hour)} "
         "an hour."
     )
+    yield from purchase(proposal, cluster)
     if len(subject.moves) == 1 and not proposal.refusals:
         yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
 
@@ -119,9 +122,9 @@ def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
             yield "Change the design, or accept that it misses the goals named above."
         else:
             yield "On paper, the design meets every goal."
-        yield cheaper_way(proposal, cluster) or "With wages counted, no alternative meets your goals for less."
-    if guesses := guessed(proposal.answers):
-        yield f"This is provisional: Holdfast had to guess {joined(guesses)}."
+        yield other_way(proposal) or "With wages counted, no hosting service meets your goals for less."
+    if proposal.answers.unused or assumptions(proposal.answers):
+        yield "This is provisional until the open questions are settled."
 
 
 def _goal_rows(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterator[tuple[str, str, str, str]]:
@@ -140,7 +143,10 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
     answers, one = proposal.answers, worst(subject.servers)
     needed, capacity = proposal.load.planned_per_s, capacity_per_s(cluster)
     lost = "that server's uploads" if answers.has_uploads and not subject.folders else lost_words(one).lower()
-    tolerable = lost == "none" or (answers.loss is Loss.SECONDS and one.noticed_s < LASTING and "uploads" not in lost)
+    tolerable = lost == "none" or (answers.loss in LOSSES and one.noticed_s < LASTING and "uploads" not in lost)
+    if len(subject.spec.hosts) == 1 and cluster.loses in LOSSES and answers.has_data:
+        once = "" if subject.offsite or subject.spec.sites else ", once off-site backups are set up"
+        lost, tolerable = LOSSES[cluster.loses] + once, True
     places = {
         SecondPlace.NONE: "none",
         SecondPlace.BACKUPS: "off-site backups",
@@ -167,7 +173,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         ),
         "loss": (
             "Data lost when a server fails",
-            "a few seconds" if answers.loss is Loss.SECONDS else "none",
+            LOSSES.get(answers.loss, "none"),
             lost,
             tolerable,
         ),
@@ -195,6 +201,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
 
 def _open_questions(subject: Subject) -> Iterator[str]:
     spec, proposal = subject.spec, subject.proposal
+    yield from map(plain, open_points(proposal) if proposal else ())
     if proposal and proposal.answers.has_uploads and not subject.folders:
         yield "**Where do the uploads go?** Until the cluster file names their folder, they are lost with a server."
     if not subject.offsite and (subject.databases or subject.folders):
@@ -207,16 +214,20 @@ def _open_questions(subject: Subject) -> Iterator[str]:
     if (
         proposal
         and proposal.answers.hosting is not Hosting.OWN
+        and len(spec.hosts) > 1
         and spec.entry.vip
         and not spec.entry.moved_by_provider
     ):
         yield (
-            "**Which load balancer?** The cluster file uses a floating address, which few providers allow. Their "
-            f"load balancer is in the price. It may send some visitors to a dead server for {amount(balancer_s())}."
+            "**How do visitors get in?** The cluster file's floating address does not move at a provider. Give "
+            "`holdfast init` your servers' addresses. The way in is in the price, and may send visitors to a dead "
+            f"server for {amount(entry_s(proposal.answers.hosting))}."
         )
     if spec.sites:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
     if spec.sites and not spec.entry.announce:
         yield "**How do visitors find the standby site?** If the main site is lost, somebody must change DNS by hand."
+    if untried := [" with ".join(each) for each in read_record().untried(subject.design.spec)]:
+        yield f"**Do these work together?** No soak test has combined {plain(joined(untried))}. Try them in a lab."
     if not proposal and spec.of_kind("app"):
         yield "**What are the goals?** With the answers to `holdfast init`, this document also covers load and costs."

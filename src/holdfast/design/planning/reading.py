@@ -1,0 +1,160 @@
+"""From the words that were given to `Answers`, and back. What is not used or not given is kept on record."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+from math import isinf
+from statistics import mean
+from typing import Any
+
+from holdfast.design.planning import software
+from holdfast.design.planning.answers import Answers, App, Business, Counted, Extra, Loss, Traffic
+from holdfast.design.planning.choices import Pick, pick, picks
+from holdfast.design.planning.parsers import quantity
+from holdfast.design.planning.questions import QUESTIONS, SEVERAL
+from holdfast.design.planning.size import busy_per_s
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount, plain
+from holdfast.model.fields import WordError
+
+LONGEST_ANSWER = 400
+# A call to an API is less work than a whole page: a rule of thumb.
+API_SHARE = 0.3
+_NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) know|unknown|no idea|not sure"
+_REMARK = r"\(([^()]*)\)"
+
+
+def checked(key: str, text: str) -> str:
+    """Return an answer that can be read; "" for "I don't know". Raises WordError."""
+    text = " ".join(text.split())
+    if len(text) > LONGEST_ANSWER or not text.isprintable():
+        raise WordError(f"must be at most {LONGEST_ANSWER} printable characters")
+    if key not in QUESTIONS:
+        near = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
+        hint = f"did you mean {near[0]!r}?" if near else f"known: {', '.join(QUESTIONS)}"
+        raise WordError("no such question", hint)
+    if re.fullmatch(_NOT_KNOWN, plain(text)):
+        return ""
+    try:
+        _read(key, text)
+    except WordError as error:
+        hint = f"write for example {QUESTIONS[key].examples}. Put any remark in brackets"
+        raise WordError(str(error), error.hint or hint) from None
+    # A number would mean something else once the menu changes.
+    names = {str(at): str(each) for at, each in enumerate(QUESTIONS[key].menu, start=1)}
+    numbers = re.split("[, ]+", text)
+    return ", ".join(names[each] for each in numbers) if names.keys() >= set(numbers) else text
+
+
+def _read(key: str, text: str) -> tuple[Any, list[str]]:
+    """Return the meaning of an answer, and its words that play no part in it."""
+    question, words, remarks = QUESTIONS[key], plain(re.sub(_REMARK, " ", text)), re.findall(_REMARK, text)
+    if question.read:
+        value, rest = quantity(question.read, words)
+        return value, [rest, *remarks]
+    if not question.menu:
+        return text, [text] * (key == "notes" and words not in ("no", "none", "nothing"))
+    found = picks(words, question.menu) if key in SEVERAL else [pick(words, question.menu)]
+    counts = key in ("software", "staff", "loss")
+    rests = [each.rest if counts or each.times == 1 else f"{each.times} {each.rest}".strip() for each in found]
+    rests += [each.name for each in found if each.choice is Extra.OTHER]
+    return found if key in SEVERAL else found[0].choice, [*rests, *remarks]
+
+
+def understood(given: Mapping[str, str]) -> Answers:
+    """Return the meaning of `checked` answers, with assumptions for the others. Raises WordError if they conflict."""
+    given = {key: given[key] for key in QUESTIONS if given.get(key)}
+    found: dict[str, Any] = {}
+    unused: list[tuple[str, str]] = []
+    for key, question in QUESTIONS.items():
+        text = given.get(key, question.usual)
+        found[key + question.unit], rests = _read(key, text) if text else (_assumed(key, found), [])
+        unused += [(key, each) for each in rests if each]
+    apps = tuple(_apps(found.pop("software"), [each.choice for each in found.pop("database")]))
+    rush = found["peak"] if isinstance(found["peak"], Traffic) else None
+    if rush:
+        busiest, usual = (busy_per_s(each, found["business"]) for each in (rush, found["traffic"]))
+        found["peak"] = max(1.0, busiest / usual)
+    found["extras"] = tuple(dict.fromkeys(each.choice for each in found["extras"]))
+    answers = Answers(**found, apps=apps, rush=rush if found["peak"] > 1 else None, given=given)
+    if rush and not answers.rush:
+        unused.append(("peak", f"{rush}, which is no more than the usual traffic"))
+    if Extra.QUEUE in answers.extras and all(each.software.fixed for each in apps):
+        unused.append(("extras", "queue, which these applications do not need"))
+    if not answers.databases:
+        unused += [(key, given[key]) for key in ("data", "data_growth") if key in given]
+        answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
+    return replace(answers, unused=tuple(unused))
+
+
+def _apps(chosen: Sequence[Pick], databases: list[software.Database]) -> Iterator[App]:
+    """Give each application its database. The answer may name or skip those that have no choice."""
+    free = [each.name for each in chosen if not each.choice.fixed]
+    for each in chosen:
+        if each.choice.fixed and len(databases) > len(free) and each.choice.database in databases:
+            databases.remove(each.choice.database)
+    if databases and not free:
+        raise WordError(f"{chosen[0].name} is planned with the database {chosen[0].choice.database} only")
+    if len(set(databases)) > 1 and len(databases) != len(free):
+        raise WordError("each application has one database", f"name one for all, or one each for {', '.join(free)}")
+    named = iter(databases * len(free))
+    for kind, name, times, _ in chosen:
+        yield App(name, times, kind, kind.database if kind.fixed else next(named, kind.database))
+
+
+def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
+    """Return what follows from earlier answers. At today's traffic, data is taken to grow by a quarter a year."""
+    match key:
+        case "peak":
+            return 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0
+        case "data_growth" | "uploads_growth":
+            return earlier[key.replace("growth", "gb")] * earlier["growth"] / 4
+        case "uploads":
+            return 0.0 if all(each.choice is software.CONTAINER for each in earlier["software"]) else 5.0
+        case "outage":
+            return DAY_S if earlier["servers"] == 1 else 5 * MINUTE_S
+        case "loss":
+            return Loss.HOUR if earlier["outage_s"] > 4 * HOUR_S or earlier["servers"] == 1 else Loss.NONE
+        case "page_ms":
+            api = earlier["business"] is Business.SERVICE and earlier["traffic"].counted is Counted.REQUESTS
+            kinds = [each.choice for each in earlier["software"]]
+            # Nobody has said which application gets the traffic, so the slowest counts most.
+            times_ms = [each.page_ms * (API_SHARE if api and not each.hosted else 1) for each in kinds]
+            return round(mean((max(times_ms), mean(times_ms))))
+    return []
+
+
+def matters(answers: Answers, key: str) -> bool:
+    """Tell whether a question makes a difference, given the other answers."""
+    return {
+        "database": not all(each.software.fixed for each in answers.apps),
+        "trust": answers.shares_mysql,
+        "data": bool(answers.databases),
+        "data_growth": bool(answers.databases),
+        "uploads_growth": answers.has_uploads,
+        "loss": answers.has_data,
+    }.get(key, True)
+
+
+def assumptions(answers: Answers) -> list[tuple[str, str]]:
+    """Return the answers that matter and that nobody gave, as (key, value)."""
+    keys = (key for key in QUESTIONS if key not in (*answers.given, "servers", "name", "notes"))
+    return [(key, in_words(answers, key)) for key in keys if matters(answers, key)]
+
+
+def in_words(answers: Answers, key: str) -> str:
+    """Return an answer as it was understood or assumed, in words that can be given as an answer again."""
+    if key in SEVERAL:
+        databases = [each.database for each in answers.apps]
+        return ", ".join(map(str, {"software": answers.apps, "extras": answers.extras}.get(key, databases)))
+    question = QUESTIONS[key]
+    value = getattr(answers, key + question.unit)
+    yearly = " a year" if key.endswith("_growth") or key == "downtime" else ""
+    if question.unit == "_gb":
+        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}"
+    if question.unit == "_s":
+        return question.usual if isinf(value) else amount(value) + yearly
+    if key == "growth":
+        return f"{round((value - 1) * 100, 1):g} % a year" if value < 2 else f"{round(value, 2):g} times a year"
+    form = {"peak": str(answers.rush or "{:g} times"), "page_ms": "{:g} ms", "budget": "{} a month"}
+    return form.get(key, "{}").format(value) if value else question.usual

@@ -1,0 +1,11 @@
+software: Rails
+database: Postgres
+staff: team
+hosting: cloud
+business: API
+extras: Sidekiq, Redis
+traffic: 3,000 requests a second at the weekend
+peak: the same
+growth: x3 in half a year
+data: 200 GB
+uploads: none

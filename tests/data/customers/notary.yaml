@@ -1,0 +1,2 @@
+software: Windows, WordPress
+database: SQL Server
