@@ -76,7 +76,7 @@ def spec(hosts: int, applications: int) -> str:
 def version(commit: str) -> Iterator[tuple[str, ...]]:
     """Yield the command line of Holdfast as it was at a commit, compiled as an installed one is."""
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as name:
-        run(["git", "archive", f"--output={name}/src.tar", commit, "src"], ROOT)
+        run(["git", "archive", f"--output={name}/src.tar", commit, "src", "docs"], ROOT)
         run(["tar", "-xf", "src.tar"], Path(name))
         run([sys.executable, "-m", "compileall", "-q", "src"], Path(name))
         yield ("env", f"PYTHONPATH={name}/src", *HOLDFAST)
