@@ -40,10 +40,11 @@ need_root() {
     can_be_root || die "$1 needs root: run it as root, or as a user who may use sudo"
 }
 
-# The first Python here that is new enough.
+# The Python that $PYTHON names, or else the first one here, if it is new enough.
 find_python() {
-    local name
-    for name in python3 python3.14 python3.13 python3.12 python3.11; do
+    local name names=(python3 python3.{15..11})
+    [ -z "${PYTHON:-}" ] || names=("$PYTHON")
+    for name in "${names[@]}"; do
         if command -v "$name" >/dev/null && "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
             command -v "$name"
             return
@@ -51,6 +52,8 @@ find_python() {
     done
     return 1
 }
+
+[ -z "${PYTHON:-}" ] || find_python >/dev/null || die "PYTHON=$PYTHON does not name a Python 3.11 or newer"
 
 python_can_make_venv() {
     find_python >/dev/null && "$(find_python)" -c 'import ensurepip, venv' 2>/dev/null
