@@ -34,8 +34,7 @@ COMMAND = re.compile(r"^ *(?:\$ )?(?:sudo )?(?:\.venv/bin/)?holdfast ([a-z][^#\n
 YAML_BLOCK = re.compile(r"^```yaml\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FENCED = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 LINE = 120
-# The log of versions may speak of verbs and pages that are gone.
-PAGES = sorted(path for path in house.committed() if path.suffix == ".md" and path.name != "CHANGELOG.md")
+PAGES = sorted(path for path in house.committed() if path.suffix == ".md")
 
 
 def must_be_fresh(path: Path, wanted: str) -> None:

@@ -73,8 +73,9 @@ def test_an_installed_copy_has_everything(tmp_path: Path) -> None:
     assert load(example / "cluster.yaml") == load(house.ROOT / "cluster.yaml")
 
 
-def test_the_changelog_begins_with_this_version() -> None:
-    assert re.findall(r"^## (\S+)", (house.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == __version__
+def test_the_changelog_begins_with_this_version_or_an_unreleased_one() -> None:
+    number, day = re.findall(r"^## (\S+) \((.+)\)", (house.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
+    assert number == __version__ or day == "unreleased"
 
 
 def test_only_a_newer_version_on_the_servers_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:

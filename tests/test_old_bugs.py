@@ -1,4 +1,4 @@
-"""The bugs that `lab/test_soak_bugs.py` puts back still fit the changelog, the code and the planner."""
+"""The bugs that `lab/test_soak_bugs.py` puts back still fit the code and the planner."""
 
 import subprocess
 import sys
@@ -8,7 +8,6 @@ import pytest
 
 from holdfast.soak.plan import obstacle, plan
 from holdfast.soak.till_source import write_code
-from house import ROOT
 from lab.old_bugs import BUGS, OldBug
 
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda each: each.name)
@@ -19,11 +18,6 @@ from holdfast.soak.record import read_record
 assert not read_record().runs
 Operator(Path("cluster.yaml"), Path("log"), None).run("render", "out")
 """
-
-
-@each_bug
-def test_it_is_in_the_changelog(bug: OldBug) -> None:
-    assert bug.quotation in " ".join((ROOT / "CHANGELOG.md").read_text().split())
 
 
 @each_bug

@@ -1,4 +1,4 @@
-"""Ten bugs from the changelog, how to put each back, and a short soak test that should meet it."""
+"""Ten bugs that were fixed, how to put each back, and a short soak test that should meet it."""
 
 import re
 import shutil
@@ -28,7 +28,7 @@ class OldBug:
     """``steps``: those of the ``seed``, each with that ``disturbance``. ``symptom``: a regex for the soak's error."""
 
     name: str
-    quotation: str
+    summary: str
     edits: tuple[Edit, ...]
     file: SoakFile
     seed: int
@@ -71,7 +71,7 @@ BUGS = (
     # 7a536e64
     OldBug(
         "unflushed-uploads",
-        "Before, the uploads of the last half minute could be empty.",
+        "After a power cut, the uploads of the last half minute could be empty.",
         (
             Edit("components/gluster/service/volume.py", "    durability.make_synchronous(Path(facts().copy))\n"),
             Edit("components/gluster/service/volume.py", " and not durability.needs_attribute(Path(facts().copy))"),
@@ -111,7 +111,7 @@ BUGS = (
     # b92ffb8b. Only a lab that plays a provider has cloud-init.
     OldBug(
         "lost-host-names",
-        "Where cloud-init writes `/etc/hosts`, a reboot took the cluster's names away",
+        "Where cloud-init writes `/etc/hosts`, a reboot took the cluster's names away.",
         (Edit("components/base/build.py", ', *running_unit("holdfast-hosts.service", unit)'),),
         SoakFile(ROUTED, 1, PROGRAM, "postgres"),
         seed=22,
@@ -121,7 +121,7 @@ BUGS = (
     # 4105e219, and a662bba4, since which the command has the binlog archived beforehand too.
     OldBug(
         "unarchived-binlog",
-        "A restore of Galera includes the last half minute before the chosen moment",
+        "A restore of Galera lacked the last half minute before the chosen moment.",
         (
             Edit(
                 "components/galera/service/restore.py",
@@ -139,7 +139,7 @@ BUGS = (
     # 12cf144e. The seed picks the layer called "second".
     OldBug(
         "named-layer",
-        "works for a layer of any name",
+        "A restore of Galera failed for a layer with a name of its own.",
         (Edit("components/galera/archive.py", "Backups(\n        database,", 'Backups(\n        "galera",'),),
         SoakFile(PLAIN, 1, PROGRAM, "postgres galera"),
         seed=1,
@@ -149,7 +149,7 @@ BUGS = (
     # d39a14b4. The seed lowers the limit.
     OldBug(
         "lowered-limit",
-        "PostgreSQL's `max_connections` and similar limits can be lowered with two sites.",
+        "PostgreSQL's `max_connections` and similar limits could not be lowered with two sites.",
         (
             Edit("components/postgres/service/dynamic_config.py", 'if STANDBY in api.ask("/config"):', "if False:"),
             Edit("runner/converge.py", ", gate.recovering"),
@@ -162,7 +162,7 @@ BUGS = (
     # b272566b. The seed cuts the power of the site that has just begun to follow.
     OldBug(
         "empty-master-info",
-        "a member that lost its power just after it had begun to follow the other site never started again.",
+        "A member that lost its power just after it had begun to follow the other site never started again.",
         (Edit("components/galera/service/run.py", "    reset_replication(DATA)\n"),),
         SoakFile(PLAIN, 1, PROGRAM, "galera sites"),
         seed=24,
@@ -172,7 +172,7 @@ BUGS = (
     # d06ad9f4. Any host may lead, so the seed replaces each in turn.
     OldBug(
         "fenced-leader",
-        "the preflight refused to replace a dead leader: it took the cluster's own fence for a firewall.",
+        "The preflight refused to replace a dead leader: it took the cluster's own fence for a firewall.",
         (
             Edit(
                 "runner/preflight/examine.py",
@@ -187,7 +187,7 @@ BUGS = (
     # 6f22d064. The single worker brings etcd to the hosts of MariaDB.
     OldBug(
         "etcd-firewall",
-        "A member of etcd on a host without PostgreSQL could not be replaced",
+        "A member of etcd on a host without PostgreSQL could not be replaced.",
         (Edit("components/etcd/build.py", ' Peer(CLIENT_PORT, "joining and leaving")'),),
         SoakFile(PLAIN, 3, PROGRAM, "galera"),
         seed=20,

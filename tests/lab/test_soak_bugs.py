@@ -1,4 +1,4 @@
-"""The soak test finds bugs from the changelog that are put back, one at a time."""
+"""The soak test finds old bugs that are put back, one at a time."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 def test_an_old_bug_is_found(bug: OldBug, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with_bug = bug.put_back(tmp_path / "faulty")
     with capsys.disabled(), lab_for(bug.file, tmp_path) as cluster:
-        print(f"\n{bug.name}: {bug.quotation}", flush=True)
+        print(f"\n{bug.name}: {bug.summary}", flush=True)
         code, output = streamed([*with_bug, *cluster.argv("soak", *bug.options, "-y")])
         cluster.refuse_secrets(output, "soak")
         assert code, f"missed {bug.name}: the soak test has passed"
