@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help install wheel demo test test-long check fix docs site lock bench clean distclean
+.PHONY: help install dist demo test test-long check fix docs site lock bench clean distclean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -7,8 +7,9 @@ help: ## this list
 install: ## the command holdfast alone, for you (or, as root, for everybody here)
 	@scripts/install
 
-wheel: ## one file in dist/ that installs Holdfast without this clone
-	@scripts/wheel
+dist: ## a wheel and a source archive in dist/, which install Holdfast without this clone
+	@scripts/setup
+	@scripts/dist
 
 demo: ## a cluster on real machines, a power cut, and what clients saw of it
 	@scripts/demo

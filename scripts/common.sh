@@ -97,5 +97,6 @@ install_locked() {
 copy_project() {
     copy=$(mktemp -d)
     trap 'rm -rf "$copy"' EXIT
-    cp -rL pyproject.toml README.md LICENSE src "$copy"
+    tar -c --dereference --exclude='*.egg-info' --exclude=__pycache__ \
+        pyproject.toml MANIFEST.in README.md CHANGELOG.md SECURITY.md LICENSE requirements.txt src | tar -xC "$copy"
 }

@@ -14,7 +14,7 @@ COMPONENTS = SRC / "components"
 PACKAGE = "holdfast"
 # What tools leave behind.
 MADE = {".git", ".venv", ".holdfast", "__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache", ".hypothesis"}
-MADE |= {"holdfast.egg-info"}
+MADE |= {"holdfast_ha.egg-info"}
 # Folders whose Python files and scripts obey the size rules.
 RULED = ("src", "tests", "scripts", "examples", "benchmarks", ".ci")
 

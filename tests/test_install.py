@@ -1,14 +1,14 @@
 """What a computer gets that is root on all servers: every package as it was tested, and all of ours."""
 
 import re
-import shutil
-import subprocess
 import sys
+import tarfile
 import tomllib
 import zipfile
 from pathlib import Path
 
 import pytest
+from ruamel.yaml import YAML
 
 import house
 from holdfast import __version__
@@ -16,6 +16,7 @@ from holdfast.cli.demo import EXAMPLE
 from holdfast.design.load import load
 from holdfast.runner import version
 from holdfast.runner.errors import RunError
+from lab.installed import run
 from test_tidy import must_be_empty
 
 
@@ -49,27 +50,63 @@ def test_what_is_installed_is_locked() -> None:
     )
 
 
-@pytest.mark.slow
-def test_an_installed_copy_has_everything(tmp_path: Path) -> None:
-    """`make install` copies: what is not packed, a template for instance, would be missed on the first day."""
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
-        shutil.copy(house.ROOT / name, tmp_path)
-    shutil.copytree(house.SRC.parent, tmp_path / "src", ignore=shutil.ignore_patterns("__pycache__", "*.egg-info"))
-    argv = [sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "--no-build-isolation", "-w", "made", "."]
-    subprocess.run(argv, cwd=tmp_path, check=True, capture_output=True)
-    (wheel,) = (tmp_path / "made").glob("*.whl")
-    packed = set(zipfile.ZipFile(wheel).namelist())
-    wanted = (
-        path.relative_to(house.SRC.parent).as_posix() for path in house.committed() if house.SRC in path.parents
-    )
-    # What an engine writes for the example is for tests.
-    must_be_empty(
-        (name for name in wanted if "/golden/" not in name and name not in packed), "say so in package-data"
-    )
+def test_ci_runs_the_pythons_that_we_claim() -> None:
+    project = tomllib.loads((house.ROOT / "pyproject.toml").read_text())["project"]
+    claimed = re.findall(r"Python :: (3\.\d+)", " ".join(project["classifiers"]))
+    jobs = YAML(typ="safe").load(house.ROOT / ".github/workflows/tests.yml")["jobs"]
+    assert project["requires-python"] == f">={claimed[0]}"
+    assert jobs["check"]["strategy"]["matrix"]["python"] == claimed
+    assert jobs["test"]["strategy"]["matrix"]["python"] == [claimed[0], claimed[-1]]
 
-    # The demo's example is the repository's, file by file.
-    zipfile.ZipFile(wheel).extractall(tmp_path / "unpacked")
-    example = tmp_path / "unpacked" / EXAMPLE.relative_to(house.SRC.parent)
+
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder that `make dist` fills."""
+    folder = tmp_path_factory.mktemp("dist")
+    run(house.ROOT, "scripts/dist", folder)
+    return folder
+
+
+def files_of_the_package() -> set[str]:
+    """Return what an installation needs, by its path below src/. Golden files are for tests only."""
+    links = (each for each in EXAMPLE.rglob("*") if each.is_symlink())
+    places = {house.SRC: house.SRC} | {link: link.resolve() for link in links}
+    return {
+        (place / path.relative_to(source)).relative_to(house.SRC.parent).as_posix()
+        for place, source in places.items()
+        for path in house.committed()
+        if path.is_relative_to(source) and "/golden/" not in house.name(path)
+    }
+
+
+@pytest.mark.slow
+def test_both_archives_have_every_file_of_the_package(dist: Path) -> None:
+    wanted = files_of_the_package()
+    with tarfile.open(next(dist.glob("*.tar.gz"))) as source:
+        packed = {each.name.partition("/src/")[2] for each in source if each.isfile()}
+        must_be_empty(wanted - packed, "the source archive lacks these: add them to package-data")
+    with zipfile.ZipFile(next(dist.glob("*.whl"))) as wheel:
+        must_be_empty(wanted - set(wheel.namelist()), "the wheel lacks these: add them to package-data")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suffix", ["whl", "tar.gz"])
+def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, suffix: str, tmp_path: Path) -> None:
+    """pip downloads the libraries, so one that only the tests declare is missing here."""
+    (archive,) = dist.glob(f"*.{suffix}")
+    places = (f"PIPX_{name}={tmp_path}" for name in ("HOME", "BIN_DIR", "MAN_DIR"))
+    options = f"--pip-args=--no-compile --constraint={dist / 'constraints.txt'}"
+    run(tmp_path, "env", *places, sys.executable, "-m", "pipx", "install", archive, options)
+
+    holdfast, folder = tmp_path / "holdfast", tmp_path / "shop"
+    folder.mkdir()
+    assert run(folder, holdfast, "--version").split() == ["holdfast", __version__]
+    for command in ("init", "check", "render files", "describe design.html"):
+        run(folder, holdfast, *command.split())
+    assert any((folder / "files").rglob("nginx.conf"))
+    assert "PostgreSQL" in (folder / "design.html").read_text()
+
+    (example,) = tmp_path.glob(f"venvs/holdfast-ha/lib/*/site-packages/holdfast/{EXAMPLE.name}")
     assert load(example / "cluster.yaml") == load(house.ROOT / "cluster.yaml")
 
 

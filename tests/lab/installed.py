@@ -18,7 +18,7 @@ def run(folder: Path, *argv: str | Path, expect: int = 0, **variables: str) -> s
 
 def from_wheel(folder: Path) -> Path:
     """Build the wheel and install it into a new folder; return the command."""
-    run(ROOT, "scripts/wheel", folder)
+    run(ROOT, "scripts/dist", folder)
     run(folder, sys.executable, "-m", "venv", ".")
     run(folder, "bin/pip", "install", "--constraint", "constraints.txt", *folder.glob("*.whl"))
     return folder / "bin/holdfast"
