@@ -119,6 +119,8 @@ nav:
       - Components: components/*/README.md
   - Project:
       - CHANGELOG.md
+      - compatibility.md
+      - SECURITY.md
       - ARCHITECTURE.md
       - CONTRIBUTING.md
       - STYLE.md
