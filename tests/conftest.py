@@ -29,6 +29,14 @@ def pytest_configure(config: pytest.Config) -> None:
     answer_at_once(config)
 
 
+def pytest_sessionstart() -> None:
+    """Refuse a Python that cannot run the code for servers: some of its tests would hang."""
+    if missing := [name for name in ("pidfd_open", "memfd_create") if not hasattr(os, name)]:
+        raise pytest.UsageError(
+            f"this Python was built without os.{missing[0]}, as conda's is. Try: make test PYTHON=/usr/bin/python3"
+        )
+
+
 def answer_at_once(config: pytest.Config) -> None:
     """Spare each test of a worker 40 ms: pytest-rerunfailures writes twice, and the second waits for a late ACK."""
     reruns = getattr(getattr(config, "failures_db", None), "sock", None)

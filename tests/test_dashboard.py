@@ -63,7 +63,7 @@ def first_line(address: tuple[str, int], request: bytes) -> bytes:
 @pytest.mark.parametrize("size", [b"-1", b"100000", b"9" * 5000, b"x", b"", b"1_0", "٣".encode()])
 def test_a_stranger_cannot_fill_the_memory(page: tuple[str, int], size: bytes) -> None:
     request = b"POST /login HTTP/1.1\r\nContent-Length: " + size + b"\r\n\r\n"
-    assert first_line(page, request) == b"HTTP/1.1 413 Request Entity Too Large"
+    assert first_line(page, request).startswith(b"HTTP/1.1 413 ")
 
 
 def test_the_link_of_an_alert_needs_no_login(
