@@ -163,7 +163,7 @@ def test_the_file_has_all_that_was_asked_for(desk: Desk) -> None:
         "galera",
         "postgres",
     ]
-    assert (list(options["rails"]["workers"]), options["queue"]["eviction"]) == (["jobs"], "noeviction")
+    assert (list(options["rails"]["workers"]), options["queue.rails"]["eviction"]) == (["jobs"], "noeviction")
     assert (spec.name, options["logs"]["archive"]) == ("muller-co", "365d")
     assert int(options["postgresql"]["parameters"]["max_connections"]) > 200
 
@@ -298,7 +298,7 @@ def test_own_prices_judge_the_budget(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_on_a_terminal_it_asks_again_and_goes_back(desk: Desk) -> None:
-    desk.monkeypatch.setattr("sys.stdin", Keyboard("bakery\n?\nphp\nback\n1, 7\nI don't know\n" + "\n" * 25))
+    desk.monkeypatch.setattr("sys.stdin", Keyboard("bakery\nphp\nback\n1, 7\nI don't know\n" + "\n" * 25))
     code, _, said = desk.holdfast("init")
     assert (code, "not one of the choices" in said, "Understood: PHP" in said) == (Exit.OK, True, True)
     assert "\nsoftware: WordPress, Node.js\n" in Path("answers.yaml").read_text()

@@ -158,9 +158,7 @@ def _of_these_servers() -> Iterator[None]:
         yield
     except SpecError as error:
         faults = "; ".join(each.message for each in error.problems)
-        raise UsageError(
-            f"no cluster can be made of these servers, and no cluster file is written: {faults}"
-        ) from error
+        raise UsageError(f"no cluster can be made of these servers: {faults}") from error
 
 
 def named_servers(hosts: Sequence[str], vip: str, standby: Sequence[str]) -> Servers | None:

@@ -12,7 +12,7 @@ from holdfast.design.planning.verdict import deal_breakers
 from holdfast.model.errors import StoppedError
 from holdfast.model.fields import WordError
 
-BACK, HELP = "back", "?"
+BACK = "back"
 _HOW = f"Choose by number or name. If you don't know, press Enter for the value in brackets. `{BACK}` goes back."
 
 
@@ -43,9 +43,6 @@ def interview(given: dict[str, str], prices: Prices) -> Answers:
 def _answer(answers: Answers, key: str) -> Answers | None:
     """Ask until the answer is clear; None to go back."""
     while (text := _typed(f"  {key} [{in_words(answers, key)}]: ")).lower() != BACK:
-        if text == HELP:
-            say(_HOW)
-            continue
         try:
             # Other applications have other databases.
             stale = {"database": ""} if key == "software" else {}
@@ -62,7 +59,7 @@ def _typed(prompt: str) -> str:
     try:
         line = sys.stdin.readline()
     except UnicodeDecodeError:
-        return HELP
+        return "\0"  # Not printable, so the question is asked again.
     except KeyboardInterrupt:
         line = ""
     if not line:

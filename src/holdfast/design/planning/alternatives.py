@@ -74,7 +74,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     work = "Somebody who knows Linux reads alerts, checks updates and replaces dead servers."
     hours = 2 + bool(dead) + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second)
     found = Alternative(name, sizes, costs, outage_s, downtime_s, loses, survives, work, hours, by_holdfast=True)
-    return _judged(found, answers, prices)
+    return replace(found, misses=tuple(_misses(found, answers, prices)))
 
 
 def _failover(answers: Answers, design: Design) -> tuple[int, float, Loss | None, str]:
@@ -137,7 +137,7 @@ def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
         survives = "A dead server, once the provider has repaired it."
         work = "A hosting company runs the server and its daily backups. You keep the application up to date."
         found = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, 1)
-        yield _judged(found, answers, prices)
+        yield replace(found, misses=tuple(_misses(found, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_servers(answers) + [frozenset({"database", "backup"})] * 2 * database
     if sizes := sizes_of(answers, prices, hosts, 1):
         cloud = replace(rented, hosting=answers.hosting) if answers.hosting is Hosting.HYPERSCALER else rented
@@ -147,7 +147,7 @@ def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
         work = "A cloud provider runs the platform and any database. A developer adapts the application to them."
         hours = 3 + answers.app_count // 2
         found = Alternative(name, sizes, costs, MANAGED_S, downtime_s, Loss.NEVER, survives, work, hours)
-        yield _judged(found, answers, prices)
+        yield replace(found, misses=tuple(_misses(found, answers, prices)))
 
 
 def app_servers(answers: Answers) -> int:
@@ -175,10 +175,6 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
         "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
-
-
-def _judged(each: Alternative, answers: Answers, prices: Prices) -> Alternative:
-    return replace(each, misses=tuple(_misses(each, answers, prices)))
 
 
 def _misses(each: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:

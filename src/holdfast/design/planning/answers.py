@@ -24,12 +24,12 @@ class Business(Choice):
 class Extra(Choice):
     """What applications need beside a database."""
 
-    QUEUE = "queue", "a job queue with background workers: workers, Celery, Sidekiq"
+    QUEUE = "queue", "a queue for background jobs: workers, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
     MAIL = "mail", "sending mail: email"
     STAGING = "staging", "a copy on which to try updates"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, RabbitMQ, Kafka"
-    NONE = "none"
+    NONE = "none", ": no, nothing"
 
 
 class Loss(Choice):

@@ -67,5 +67,6 @@ def pick(text: str, menu: Menu) -> Pick:
 def _named(text: str, menu: Menu) -> Iterator[tuple[re.Match[str], str, Any]]:
     for choice, description in menu.items():
         for name in filter(None, (str(choice), *description.partition(": ")[2].split(", "))):
-            if found := re.search(rf"(?<!\w){re.escape(name.lower())}(s|\.[0-9])?(?![\w-])", text):
+            words = "[ _-]".join(map(re.escape, re.split("[ -]", name.lower())))
+            if found := re.search(rf"(?<!\w){words}(s|\.[0-9])?(?![\w-])", text):
                 yield found, name, choice

@@ -29,7 +29,7 @@ LAB_VIP = f"{_LAB}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
 # What a file without answers is made for.
 BARE = understood({"software": "python", "uploads": "none", "hosting": "own"})
-_FOLDERS = {"wordpress": "wordpress", "php": "site"}
+_FOLDERS = {"python": "app", "php": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
@@ -96,7 +96,8 @@ def app_folders(answers: Answers) -> dict[str, App]:
     apps = [each for each in answers.apps for _ in range(each.count)]
     names = [slug(each.name.split()[-1] if each.software.fixed else each.name) for each in apps]
     numbered = (f"{it}-{names[: at + 1].count(it)}" if names.count(it) > 1 else it for at, it in enumerate(names))
-    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(apps[0].software.sample, "app")], apps, strict=True))
+    only = apps[0].software.sample
+    return dict(zip(numbered if len(apps) > 1 else [_FOLDERS.get(only, only)], apps, strict=True))
 
 
 def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequence[Size] = ()) -> str:

@@ -14,7 +14,7 @@ from holdfast.model.fields import WordError, shown
 MOST_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.
 LIKELY_PEAK = 50
-_PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|people|members|students|pupils|players)"
+_PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|people|members|staff|students|pupils|players)"
 _COUNTED = {
     Counted.ONLINE: f"(?:concurrent|simultaneous) {_PEOPLE}|{_PEOPLE} (?:online|at once|at a time|at the same time)",
     Counted.VISITS: f"visits?|sessions|logins|{_PEOPLE}",
@@ -35,8 +35,11 @@ def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     for end in range(len(words), 0, -1):
         head, rest = " ".join(words[:end]).rstrip(",;"), " ".join(words[end:])
         bare = re.fullmatch(f"{NUMBER}|no", head) and read is not servers
-        doubt = re.search(rf"[0-9%$€£]|^(an?|per|each|every|less|and a)\b|{units.NEGATION}", rest)
-        if not (rest and (bare or doubt or per(f"x {rest}")[0] == "x")):
+        doubt = re.search(
+            rf"[0-9%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b|{units.NEGATION}",
+            rest,
+        )
+        if not (rest and (bare or doubt)):
             with suppress(WordError):
                 return read(head), rest
     return read(" ".join(words)), ""
@@ -44,7 +47,7 @@ def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
 
 def traffic(text: str) -> Traffic:
     """Read a rate of visits, orders, pages or requests, or users at once."""
-    what, period_s = per(re.sub(" ?rps$", " requests/s", text))
+    what, period_s = per(re.sub(r" (daily|monthly)( .+)", r"\2 \1", re.sub(" ?rps$", " requests/s", text)))
     for counted, words in _COUNTED.items():
         if found := re.fullmatch(f"({NUMBER}) ?(?:{words})", what):
             period_s = 1.0 if counted is Counted.ONLINE else period_s
@@ -108,7 +111,7 @@ def budget(text: str) -> Money | None:
     """Read an amount of money in a period, by default a month; None for no limit."""
     if re.fullmatch("no limit|any|unlimited", text):
         return None
-    what, period_s = per(text)
+    what, period_s = per(re.sub("(once|one-off|one-time)$", "in 5 years", text))
     signs = "|".join(map(re.escape, _CURRENCIES))
     found = re.fullmatch(f"({signs})? ?({NUMBER}) ?(?(1)|({signs})?)", what)
     if not found:

@@ -30,12 +30,12 @@ _TRAFFIC = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 u
 _PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
 QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
-    "database": Question("Which database? Name one for all, or one each in order. Caches follow.", menu=DATABASES),
+    "database": Question("Which database, not counting caches? Name one for all, or one each.", menu=DATABASES),
     "trust": Question("A hacked MySQL application can reach the others' data. May they share?", "yes", menu=_TRUST),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
     "existing": Question("How many separate machines do you already have for this?", "none", "2", parsers.servers),
-    "budget": Question("What may it cost a month, without wages?", "no limit", "150 EUR; $2k a year", parsers.budget),
+    "budget": Question("What may it cost a month, without wages?", "no limit", "$90; 5k EUR once", parsers.budget),
     "business": Question("How is it mainly used?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
     "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.traffic),
@@ -51,7 +51,7 @@ QUESTIONS = {
     ),
     "downtime": Question("How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.downtime_s, "_s"),
     "loss": Question("When a server dies, how much saved data may be lost?", menu=Loss.menu()),
-    "second_place": Question("What do you want at a second site, against fire?", "backups", menu=SecondPlace.menu()),
+    "second_place": Question("In case of a fire, what do you want elsewhere?", "backups", menu=SecondPlace.menu()),
     "logs": Question("How long must logs be kept?", "30 days", "90 days; 10 years", parsers.logs_s, "_s"),
     "page_ms": Question("How much processor time does one request take?", "", "30 ms", parsers.page_ms),
     "name": Question("What is the cluster called?", "the folder's name"),

@@ -14,13 +14,14 @@ from holdfast.design.planning.choices import Pick, pick, picks
 from holdfast.design.planning.parsers import quantity
 from holdfast.design.planning.questions import QUESTIONS, SEVERAL
 from holdfast.design.planning.size import busy_per_s
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount, plain
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount, plain, time_s
 from holdfast.model.fields import WordError
 
 LONGEST_ANSWER = 400
 # A call to an API is less work than a whole page: a rule of thumb.
 API_SHARE = 0.3
 _NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) know|unknown|no idea|not sure"
+_LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _REMARK = r"\(([^()]*)\)"
 
 
@@ -54,8 +55,10 @@ def _read(key: str, text: str) -> tuple[Any, list[str]]:
         return value, [rest, *remarks]
     if not question.menu:
         return text, [text] * (key == "notes" and words not in ("no", "none", "nothing"))
+    if key == "loss" and re.fullmatch("[0-9.]+ ?(s|sec|second|min|minute|h|hour|day|week)s?", words):
+        return next(loss for loss, least_s in _LOSSES_S.items() if time_s(words) >= least_s), remarks
     found = picks(words, question.menu) if key in SEVERAL else [pick(words, question.menu)]
-    counts = key in ("software", "staff", "loss")
+    counts = key in ("software", "staff")
     rests = [each.rest if counts or each.times == 1 else f"{each.times} {each.rest}".strip() for each in found]
     rests += [each.name for each in found if each.choice is Extra.OTHER]
     return found if key in SEVERAL else found[0].choice, [*rests, *remarks]

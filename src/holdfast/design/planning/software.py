@@ -116,7 +116,7 @@ SOFTWARE = {
         "hosted",
         unfit="a hosted service runs on its maker's servers, and cannot be moved to yours",
         advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
-    ): "a service that you subscribe to: Shopify, Wix, Squarespace",
+    ): "a service that you subscribe to: Shopify, Wix, Squarespace, WordPress.com",
     Software(
         "appliance",
         unfit="your software runs as a single instance, or brings its own database and services",

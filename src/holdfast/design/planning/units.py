@@ -25,7 +25,7 @@ _TIMES = {
     "w|weeks?|weekly": 7 * DAY_S,
     "mo|months?|monthly": MONTH_S,
     "quarters?": 3 * MONTH_S,
-    "y|yrs?|years?|yearly": YEAR_S,
+    "y|yrs?|years?|yearly|annually": YEAR_S,
 }
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
 _FACTORS = {"no|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?": 1.1}
@@ -110,7 +110,7 @@ def size_gb(text: str) -> float:
 
 def per(text: str) -> tuple[str, float]:
     """Split "40 orders a month" into "40 orders" and the period in seconds, which is 0 if the text names none."""
-    joint = r" ?/ ?| (?:(?:in|within|over|on)(?: an?| the first)?|an?|per|each|every) | (?=\w+ly$)"
+    joint = r" ?/ ?| (?:(?:in|within|over)(?: an?| the first)?|on a|an?|per|each|every) | (?=\w+ly$)"
     found = re.fullmatch(rf"(.+?)(?:{joint})({_DIGITS})? ?([a-z]+(?: day)?)", text)
     # "/m" may be a minute or a month.
     period_s = number(found[2] or "1") * _unit_s(found[3]) if found and found[3] != "m" else 0.0

@@ -18,9 +18,9 @@ from holdfast.model.templates import render
 
 # From here on, object storage is much cheaper than five copies on SSD.
 MUCH_DATA_GB = 500
-MOST_APPS, AGENCY_HOURS = 60, 5
+MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
-_ONE = Change("start with one server, whose death costs hours and the latest changes", {"servers": "1"})
+_ONE = Change("do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"})
 _ANY = Change("let Holdfast choose the number of servers", {"servers": "any"})
 _NO_UPLOADS = Change("keep uploads in object storage, paid on top", {"uploads": "none", "uploads_growth": "none"})
 _NO_STANDBY = Change("keep off-site backups, without a standby site", {"second_place": "backups"})
@@ -44,7 +44,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         wages = AGENCY_HOURS * prices.hour
         hire = Change(f"hire an agency, for about {prices.money(wages)} a month on top", {"staff": "agency"})
         why = "somebody must read alerts and replace dead servers, and you have nobody"
-        yield Refusal("staff", why, hosted, (hire,) if answers.budget and budget >= wages else ())
+        yield Refusal("staff", why, hosted, (hire,) if budget >= wages else ())
     if answers.hosting is Hosting.SHARED:
         rent = Change("rent servers", {"hosting": "rented"})
         yield Refusal("hosting", "it needs whole servers with root access", hosted, (rent,))
@@ -138,12 +138,15 @@ def _at_least(length_s: float) -> str:
 
 def savings(found: Proposal) -> Iterator[Change]:
     """Yield changes that may make the cluster smaller or cheaper, and give up no goal for failures."""
-    answers = found.answers
+    answers, shop = found.answers, found.answers.business is Business.SHOP
     for months in (6, 3) if answers.growth >= 2 else ():
         growth = f"{answers.growth ** (months / 12):.2f}x"
         yield Change(f"buy for the next {months} months only, then plan again", {"growth": growth})
-    if answers.peak >= 10 and answers.rush and answers.rush.period_s <= HOUR_S:
-        words = "put a waiting room in front, which spreads the rush over four times as long"
+    if answers.peak >= RARE_PEAK and answers.hosting is not Hosting.OWN:
+        words = "rent the large size only for peaks that you can foresee, paid on top"
+        yield Change(words, {"peak": "3x (servers must be enlarged before each big peak)"})
+    if answers.peak >= RARE_PEAK and answers.rush and answers.rush.period_s <= HOUR_S and shop:
+        words = "put a waiting room in front that admits a quarter of the rush at a time"
         yield Change(words, {"peak": str(replace(answers.rush, count=ceil(answers.rush.count / 4)))})
     if answers.hosted and answers.business is Business.SITE and "page_ms" not in answers.given:
         yield Change("have a CDN serve four pages in five", {"page_ms": f"{answers.page_ms / 4:.1f}"})
