@@ -208,7 +208,13 @@ def test_no_mix_of_words_ends_in_a_traceback() -> None:
 
 @pytest.mark.parametrize(
     ("old", "new", "words"),
-    [("price: 640", "price: 1.200", "two ways"), ("own: 1.5", "own: 1,5", "number"), ("hour:", "huor:", "'hour'")],
+    [
+        ("USD: 0.9, ", "", "rates"),
+        ("USD:", "YEN:", "YEN"),
+        ("price: 640", "price: 1.200", "two ways"),
+        ("own: 1.5", "own: 1,5", "number"),
+        ("hour:", "huor:", "'hour'"),
+    ],
 )
 def test_a_wrong_price_is_told_with_its_place(old: str, new: str, words: str) -> None:
     with pytest.raises(SpecError, match=rf"prices:\d+:\d+: .*{words}"):

@@ -14,6 +14,7 @@ from holdfast.model.fields import WordError, shown
 MOST_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.
 LIKELY_PEAK = 50
+_MORE = r"[0-9%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b"
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|people|members|staff|students|pupils|players)"
 _COUNTED = {
     Counted.ONLINE: f"(?:concurrent|simultaneous) {_PEOPLE}|{_PEOPLE} (?:online|at once|at a time|at the same time)",
@@ -35,11 +36,7 @@ def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     for end in range(len(words), 0, -1):
         head, rest = " ".join(words[:end]).rstrip(",;"), " ".join(words[end:])
         bare = re.fullmatch(f"{NUMBER}|no", head) and read is not servers
-        doubt = re.search(
-            rf"[0-9%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b|{units.NEGATION}",
-            rest,
-        )
-        if not (rest and (bare or doubt)):
+        if not (rest and (bare or re.search(f"{_MORE}|{units.NEGATION}", rest))):
             with suppress(WordError):
                 return read(head), rest
     return read(" ".join(words)), ""

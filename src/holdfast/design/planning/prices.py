@@ -63,21 +63,12 @@ class ServerClass(Section):
     price: Price
 
 
-class Rates(Section):
-    """The worth of each currency that a budget can be given in."""
-
-    EUR: Price
-    USD: Price
-    GBP: Price
-    CHF: Price
-
-
 class Prices(Section):
     """The table; `PRICES` explains each entry."""
 
     date: date
     currency: str = Field(pattern="^[A-Z]{3}$")
-    rates: Rates
+    rates: dict[Annotated[str, Field(pattern="^(EUR|USD|GBP|CHF)$")], Price] = Field(min_length=4)
     servers: tuple[ServerClass, ...] = Field(min_length=1)
     disk_gb: Price
     storage_gb: Price
@@ -96,7 +87,7 @@ class Prices(Section):
 
     def converted(self, money: Money) -> Money:
         """Return an amount in the currency of this table."""
-        rate = 1 if money.currency in ("", self.currency) else getattr(self.rates, money.currency)
+        rate = 1 if money.currency in ("", self.currency) else self.rates[money.currency]
         return Money(money.amount * rate, self.currency)
 
     def in_words(self, money: Money) -> str:
@@ -109,10 +100,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     """Return the table in a YAML text; ``file`` is its name in problems. Raises SpecError."""
     root, malformed = yamltext.read(text, file)
     if malformed or root is None or not isinstance(root.value, dict):
-        raise SpecError(
-            malformed or [Located(file, 1, 1, "this file contains no prices", "remove it to get the usual ones")]
-        )
-    known = frozenset((*Prices.model_fields, *ServerClass.model_fields, *Rates.model_fields))
+        raise SpecError(malformed or [Located(file, 1, 1, "this file contains no prices", "remove it")])
+    known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
     found, faults = validate(Prices, yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, faults)] or [*_ambiguous(root, file)]
     if found is None or wrong:

@@ -85,7 +85,5 @@ def _read(path: Path, reader: Callable[[str, str], T]) -> T:
     try:
         return reader(cluster_text(path), str(path))
     except SpecError as error:
-        problems = (
-            replace(it, message=it.message.replace("cluster file", "file of this kind")) for it in error.problems
-        )
+        problems = (replace(it, message=it.message.replace("cluster file", "YAML file")) for it in error.problems)
         raise SpecError(problems) from None

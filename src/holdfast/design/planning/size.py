@@ -128,8 +128,9 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         if not able or sum(disk.values()) > LARGEST_DISK_GB * DISK_FULL:
             return ()
         server = min(able, key=lambda each: each.price)
+        down = f", with {dead} of the servers down" * bool(dead)
         reasons = (
-            ("processors", _why_busy(busy and least, serving * app, database)),
+            ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
             ("memory", _shares(memory)),
             ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}; a fifth stays free"),
         )
@@ -165,14 +166,6 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
         ("metrics", "metrics", METRICS_GB),
     )
     return {"the system": SYSTEM_DISK_GB, **{what: size for kind, what, size in uses if kind in duties}}
-
-
-def _why_busy(busy: float, serving: int, database: bool) -> str:
-    if not busy:
-        return "neither the application nor the database runs here"
-    sharing = f"{serving} servers share all requests" if serving > 1 else "one server takes all requests"
-    work = [sharing] * bool(serving) + ["the leader alone does the database's work"] * database
-    return f"{rounded(max(busy, 0.1))} needed to stay below {FULL * 100:.0f} % load when {' and '.join(work)}"
 
 
 def _shares(sizes_gb: dict[str, float]) -> str:
