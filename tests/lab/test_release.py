@@ -53,6 +53,23 @@ def test_a_release_and_its_rollback_fail_no_request(cluster: LabCluster, measure
     assert cluster.data("plan")["changes"] == []
 
 
+@pytest.mark.long
+def test_a_release_is_rolled_back_while_a_host_is_down(cluster: LabCluster) -> None:
+    before = shown(cluster)
+    paint(cluster, "bad")
+    cluster.holdfast("release", "-y")
+    cluster.power("off", "c")
+    try:
+        done = cluster.holdfast("release", "rollback", "--without", "c", "-y")
+    finally:
+        cluster.power("on", "c")
+    assert "c was not rolled back" in done.stderr
+    cluster.healthy()
+    assert shown(cluster) == {*before, "bad"}
+    cluster.holdfast("apply", "-y")
+    assert shown(cluster) == before
+
+
 def test_a_sick_release_goes_back_by_itself(cluster: LabCluster, measured: Measured) -> None:
     before = shown(cluster)
     paint(cluster, "sick")

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -14,6 +14,7 @@ from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
     TimeoutOption,
+    WithoutOption,
     build_missing,
     cluster_of,
     release_word,
@@ -72,6 +73,7 @@ def release_rollback(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.RESTART_TIMEOUT_S,
+    without: WithoutOption = None,
 ) -> None:
     """Roll back to the previous release."""
     spec = load(file)
@@ -83,8 +85,10 @@ def release_rollback(
     what = "continuing the rollback to" if releases.line(layer) == line else "the previous release is"
     say(f"{what} {line[-1][:12]}")
     hint = f"run holdfast release rollback{release_word(spec, layer)} again to continue"
-    cluster = _cluster_at(file, spec, layer, line, timeout_s)
+    cluster = _cluster_at(file, spec, layer, line, timeout_s, without)
     _roll(cluster, layer, before, line, lambda: releases.begin_rollback(layer), hint, yes)
+    for host in sorted(cluster.without):
+        say(f"{host} was not rolled back: run holdfast apply as soon as it answers again")
 
 
 def _source(file: Path, spec: Spec, name: str) -> Source:
@@ -99,10 +103,12 @@ def _source(file: Path, spec: Spec, name: str) -> Source:
     return spec.sources[name or known]
 
 
-def _cluster_at(file: Path, spec: Spec, layer: str, line: Line, timeout_s: float) -> Cluster:
+def _cluster_at(
+    file: Path, spec: Spec, layer: str, line: Line, timeout_s: float, without: Sequence[str] | None = None
+) -> Cluster:
     """Return the cluster of a file as it is when the last release of a layer's line is live."""
     sources = {**spec.sources, layer: replace(spec.sources[layer], digest=line[-1])}
-    return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s)
+    return cluster_of(file, make_design(replace(spec, sources=sources)), timeout_s, without)
 
 
 def _roll(
@@ -191,7 +197,9 @@ def _go_back(cluster: Cluster, layer: str, line: Line) -> None:
         raise RunError("there is no earlier release to go back to")
     complain(f"going back to {line[-1][:12]}")
     Releases.beside(cluster.file).put(layer, line)
-    former = _cluster_at(cluster.file, load(cluster.file), layer, line, cluster.gate_timeout_s)
+    former = _cluster_at(
+        cluster.file, load(cluster.file), layer, line, cluster.gate_timeout_s, sorted(cluster.without)
+    )
     asyncio.run(former.apply(asyncio.run(former.plan()), "rollback"))
     Releases.beside(cluster.file).drop_others()
     say(f"release {line[-1][:12]} is live again on every host")
