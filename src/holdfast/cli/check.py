@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -17,11 +18,14 @@ from holdfast.design.explain import as_json
 from holdfast.design.failures import cost_of, double_failures, failure_findings, remedy, single_failures
 from holdfast.design.load import LINK_MODE, MAX_FILE_BYTES, explain, tree_of, weaknesses
 from holdfast.design.site_findings import site_findings
+from holdfast.model.grouping import grouped
 from holdfast.model.spec import Finding
 from holdfast.model.tree import Tree
 from holdfast.views.failures import failure_lines
 from holdfast.views.tables import explain_lines, findings_lines
 from holdfast.views.text import counted
+
+MANY_PLACES = 3
 
 
 def check(
@@ -73,7 +77,18 @@ def findings(file: Path, design: Design) -> tuple[Finding, ...]:
 
 
 def source_findings(file: Path, design: Design) -> Iterator[Finding]:
-    """Yield what the files of the applications show will go wrong, each with its place and its cure."""
+    """Yield what the files of the applications show will go wrong, each with its place and its cure.
+
+    What many applications have in common is said once.
+    """
+    for first, *more in grouped(((it.what, it.remedy), it) for it in _in_sources(file, design)).values():
+        if len(more) < MANY_PLACES:
+            yield from (first, *more)
+        else:
+            yield replace(first, what=f"{first.what} (and in {len(more)} more places)")
+
+
+def _in_sources(file: Path, design: Design) -> Iterator[Finding]:
     spec = design.spec
     for name, source in spec.sources.items():
         weaknesses_of = design.components[design.serving(name)].releases.weaknesses

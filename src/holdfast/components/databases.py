@@ -64,7 +64,8 @@ def _applications(spec: Spec, database: Layer) -> list[Layer]:
 def _not_isolated(spec: Spec, database: Layer, given: Guarantees) -> str:
     """Say which applications share a database that cannot keep them apart; "" if none do."""
     names, why = [each.name for each in _applications(spec, database)], given.lacks.get(Feature.ISOLATION)
-    return f"{' and '.join(names)} share {database.name}. {why}".removesuffix(".") if why and names[1:] else ""
+    who = f"{len(names)} applications" if names[3:] else " and ".join(names)
+    return f"{who} share {database.name}. {why}".removesuffix(".") if why and names[1:] else ""
 
 
 def _exposed(spec: Spec, database: Layer, given: Guarantees) -> Iterator[Problem]:

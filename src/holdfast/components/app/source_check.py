@@ -30,7 +30,8 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     # A framework starts sessions in code that only the build fetches. WordPress keeps logins in cookies.
     is_wordpress = any(posixpath.basename(name) in ("wp-config.php", "wp-load.php") for name in tree.names)
     is_told = any(each.what == LOCAL_SESSIONS for each in of_code)
-    if options.php and not (is_wordpress or is_told) and (remedy := session_remedy(spec, layer)):
+    has_code = options.build or any(name.endswith(".php") for name in (*tree.names, *tree.links))
+    if options.php and has_code and not (is_wordpress or is_told) and (remedy := session_remedy(spec, layer)):
         yield Finding(LOCAL_SESSIONS, where, remedy)
     if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
         what = f"every release takes the private key {shown(key)} to the servers"

@@ -118,6 +118,10 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
         yield Finding(what, where, remedy, severity="info")
     elif hosts := [each.host for each in every]:
         zones = {spec.host(host).zone for host in hosts}
+        if len(spec.hosts) == 1:
+            what = f"all backups are on {hosts[0]}, the only server: they are lost with it"
+            yield Finding(what, where, "add an object storage elsewhere: to: [{s3: …}]")
+            return
         if len(hosts) == 1:
             what = f"all backups are on {hosts[0]}: when it is lost, only replication is left"
             yield Finding(what, hosts[0], "give the layer two hosts")
