@@ -315,10 +315,10 @@ def test_the_address_of_a_lab_does_not_meet_a_goal_for_a_provider() -> None:
 
 
 def test_the_first_pages_say_what_was_guessed() -> None:
-    text = document("usual", "{software: Rails with Sidekiq, notes: needs SAML}").partition("## 1.")[0]
+    text = document("usual", "{software: Rails with Hotwire, notes: needs SAML}").partition("## 1.")[0]
     questions = text.partition("## Open questions")[2]
     assert "provisional" in text
-    assert all(each in questions for each in ("with sidekiq", "needs SAML", "database: PostgreSQL", "logs: 30 days"))
+    assert all(each in questions for each in ("with hotwire", "needs SAML", "database: PostgreSQL", "logs: 30 days"))
 
 
 def test_a_site_without_data_hears_nothing_of_losing_it() -> None:

@@ -17,7 +17,7 @@ from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import understood
 from holdfast.design.planning.size import load_of, sizes_of
-from holdfast.design.planning.software import SOFTWARE
+from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
 from holdfast.views.description.proposal import capacity
 from house import ROOT
@@ -35,7 +35,7 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "accept more downtime"),
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
     "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
-    "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "-a software=WordPress"),
+    "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "software=WordPress (only if this runs elsewhere"),
     "parts": (Exit.OK, "need 2 more", "PHP 8.4"),
     "school": (Exit.UNFIT, "need 2 more", "your budget is 250 EUR"),
     "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
@@ -95,7 +95,7 @@ def test_more_servers_do_not_relieve_the_leader() -> None:
 
 
 def test_a_disk_has_room_for_all_that_its_server_keeps() -> None:
-    answers = understood({"data": "70 GB", "data_growth": "10 GB", "uploads": "50 GB", "uploads_growth": "none"})
+    answers = understood({"data": "70 GB", "data_growth": "30 GB", "uploads": "50 GB", "uploads_growth": "none"})
     # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548 of 685.
     assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].disk_gb == 700
 
@@ -248,7 +248,7 @@ def test_every_file_passes_its_check(desk: Desk, answers: str) -> None:
         ("-a outage=1s", "your limit is 1 s"),
         ("-a budget=$10", "your budget is 10 USD (about 9 EUR)"),
         ("-a uploads=19TB", "Keep uploads in object storage"),
-        ("-a software=docker -a uploads=1GB", "containers cannot share"),
+        ("-a software=docker -a storage=folders", "containers cannot share"),
         ("-a software=2xwordpress -a trust=no", "cannot isolate"),
         ("-a traffic=250rps -a servers=3", "-a servers=any"),
         ("-a peak=2 10.0.0.1 10.0.0.2", "takes three servers"),
@@ -313,3 +313,57 @@ def test_without_a_database_nobody_is_asked_for_its_size(desk: Desk) -> None:
     desk.monkeypatch.setattr("sys.stdin", Keyboard("static" + "\n" * 10))
     said = desk.holdfast("init")[2]
     assert ("How large are the databases" in said, "How large are uploads" in said) == (False, True)
+
+
+def test_only_disks_that_cannot_grow_are_planned_for_three_years() -> None:
+    given = {"data": "10 GB", "data_growth": "doubling"}
+    assert [load_of(understood(given | {"hosting": each})).data_gb for each in ("Hetzner", "own")] == [20, 80]
+
+
+@pytest.mark.slow
+def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk) -> None:
+    answers = "software=Drupal", "business=news", "traffic=50 rps", "uploads=4TB", "uploads_growth=none"
+    for remedy in ("storage", "page_ms"):
+        (option,) = re.findall(f"`(-a '?{remedy}=.+?)`", desk.holdfast("init", *(f"-a{it}" for it in answers))[1])
+        printed = desk.holdfast("init", *shlex.split(option))[1]
+    assert "object storage 60" in printed
+    for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
+        assert ("holds only if you have a CDN" in text, "includes 4,000 GB there" in text) == (True, True)
+    assert load(FILE).of_kind("files")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("size", "words", "bought"),
+    [
+        ("", "is unknown", "off-site"),
+        ("(16 cores, 64 GB, 2 TB each)", "large enough", "off-site"),
+        ("16 cores, 64 GB, 200 GB", "disks are too small", "disks"),
+        ("2 cores, 2 GB, 2 TB", "yours are too small", "servers"),
+    ],
+)
+def test_existing_servers_are_judged_by_their_size(desk: Desk, size: str, words: str, bought: str) -> None:
+    printed = desk.holdfast("init", "-ahosting=own", "-adata=100GB", f"-aexisting=3 {size}")[1]
+    assert (words in printed, f"Costs: {bought}" in printed) == (True, True)
+
+
+@pytest.mark.slow
+def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
+    printed = desk.holdfast("init", f"-asoftware=PHP,{','.join(LAYOUTS)}", "-adatabase=PostGIS", "-adata=300GB")[1]
+    options = {name: layer.options.model_dump() for name, layer in load(FILE).layers.items()}
+    assert [options[it]["files"] for it in ("php", "moodle", "nextcloud")] == [
+        ("uploads",),
+        ("moodledata",),
+        ("data",),
+    ]
+    assert options["database"]["extensions"] == ("postgis",)
+    assert all(each in printed for each in ("Cron jobs are required", "are guesses", "rent OpenSearch"))
+    assert ("64 GB of memory" in printed, "shared_buffers: 16384MB" in FILE.read_text()) == (True, True)
+    assert "has no" not in desk.holdfast("check")[1]
+
+
+@pytest.mark.slow
+def test_many_sites_draw_few_findings(desk: Desk) -> None:
+    desk.holdfast("init", "-asoftware=5 WordPress, static")
+    printed = desk.holdfast("check")[1]
+    assert (printed.count("sends mail"), "sessions" in printed, "5 applications share" in printed) == (1, False, True)

@@ -32,7 +32,8 @@ from holdfast.views.proposal import proposal_lines
 from holdfast.views.text import listed
 
 WORDPRESS = Path(__file__).parents[1] / "demo-files/wordpress"
-SAMPLES = {"python": "main.py", "php": "public/index.php", "node": "server.js", "container": "Containerfile main.py"}
+SAMPLES = {"python": "main.py", "php": "{root}/index.php", "static": "{root}/index.html", "node": "server.js"}
+SAMPLES["container"] = "Containerfile main.py"
 LARGEST_LAB = 6
 
 
@@ -135,7 +136,7 @@ def _write(file: Path, text: str, wanted: Answers, named: Servers | None) -> Non
     say(f"{file} is written, for the code in {listed([f'{each}/' for each in folders])}.")
     for folder, app in folders.items():
         if not folder.exists():
-            _sample(folder, app.software.sample)
+            _sample(folder, app.software.sample, app.layout.root)
     warn_of_untried(spec)
     lab = "sudo holdfast lab up; sudo holdfast apply" if len(spec.hosts) <= LARGEST_LAB else "holdfast describe"
     if not named and wanted is not BARE:
@@ -143,10 +144,10 @@ def _write(file: Path, text: str, wanted: Answers, named: Servers | None) -> Non
     say(f"Next: holdfast check; {'holdfast plan' if named else lab}")
 
 
-def _sample(folder: Path, sample: str) -> None:
+def _sample(folder: Path, sample: str, root: str) -> None:
     if sample == WORDPRESS.name:
         shutil.copytree(WORDPRESS, folder)
-    for path in (folder / each for each in SAMPLES.get(sample, "").split()):
+    for path in (folder / each for each in SAMPLES.get(sample, "").format(root=root).split()):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text((files(planning) / f"templates/{path.name}.sample").read_text())
 

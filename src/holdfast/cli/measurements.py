@@ -27,7 +27,7 @@ def move_of(
         for each in past
         if each.run.verb == "import" and not each.run.lab and each.results.get("application") == application
     ]
-    data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb) if answers else (0, 0)
+    data_gb, uploads_gb = (answers.data_gb, answers.uploads_gb * answers.on_disk) if answers else (0, 0)
     return Move(_transfer(imports, "dump", sizes[0], data_gb), _transfer(imports, "files", sizes[1], uploads_gb))
 
 

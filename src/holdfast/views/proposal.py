@@ -7,13 +7,15 @@ from math import isinf
 from rich.text import Text
 
 from holdfast.design.planning.alternatives import PLACE_S
-from holdfast.design.planning.answers import Hosting, Money
+from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal, Remedy
+from holdfast.design.planning.questions import QUESTIONS
 from holdfast.design.planning.reading import assumptions, in_words
 from holdfast.design.planning.units import amount, rounded
-from holdfast.design.planning.verdict import other_way
 from holdfast.views.page import BLANK, Line, Page, columns, say
-from holdfast.views.text import capital, counted
+from holdfast.views.text import capital, counted, joined, unique
+
+CONDITION = "only if "
 
 
 def proposal_lines(found: Proposal) -> Page:
@@ -21,7 +23,7 @@ def proposal_lines(found: Proposal) -> Page:
     weighed = (*_needs(found), BLANK) if found.advice else ()
     compared = (*_alternatives(found), BLANK) if found.alternatives else ()
     verdict = _recommendation(found, found.cluster) if found.cluster and not found.refusals else _refusals(found)
-    remedies = [remedy_words(found, each) for each in found.remedies]
+    remedies = [_remedy_words(found, each) for each in found.remedies]
     return Page(
         (
             *weighed,
@@ -39,7 +41,25 @@ def proposal_lines(found: Proposal) -> Page:
     )
 
 
-def remedy_words(found: Proposal, remedy: Remedy) -> str:
+def other_way(found: Proposal) -> str:
+    """Return the alternative that meets the goals and beats the cluster, with wages; "" if none does.
+
+    A goal that was only assumed must not sell a cluster to somebody who does not need one.
+    """
+    prices, given = found.prices, found.answers.given.keys()
+    others = (each for each in found.alternatives if not each.by_holdfast or each == found.cluster)
+    able = (each for each in others if given.isdisjoint(dict(each.misses)))
+    best = min(able, key=lambda each: each.with_work(prices), default=None)
+    if best is None or best.by_holdfast:
+        return ""
+    but = f" The catch: {'; '.join(why for _, why in best.misses)}." if best.misses else ""
+    return (
+        f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
+        f"{prices.money(best.monthly)} a month, or {prices.money(best.with_work(prices))} with wages.{but}"
+    )
+
+
+def _remedy_words(found: Proposal, remedy: Remedy) -> str:
     """Return a remedy with its result, and the options of `holdfast init` that follow it."""
     options = (word for key, text in remedy.change.answers.items() for word in ("-a", f"{key}={text}"))
     result = f"a {remedy.cluster.name}, for about {found.prices.money(remedy.cluster.monthly)} a month"
@@ -50,20 +70,71 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     """Yield how many servers are missing, and what it costs to own them."""
     have, need, costs = found.answers.existing, sum(each.count for each in cluster.sizes), dict(cluster.costs)
     if have:
-        yield f"You have {counted(have, 'server')}" + (
-            f", and need {need - have} more." if need > have else ", which is enough."
-        )
-    if need > have and found.answers.hosting is Hosting.OWN:
-        total = found.prices.money(60 * (costs.get("servers", 0) + costs.get("disks", 0)))
+        yield f"You have {counted(have, 'server')}{f', and need {need - have} more' * (need > have)}."
+        yield from _existing(found.answers, cluster)
+    if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and found.answers.hosting is Hosting.OWN:
+        total = found.prices.money(60 * monthly)
         yield f"The new hardware and its power cost about {total} over five years, most of it at once."
 
 
+def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
+    has, needs = answers.existing_size, [each.need for each in cluster.sizes for _ in range(each.count)]
+    for need in dict.fromkeys(needs[: answers.existing]):
+        if not has:
+            yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
+        elif not has.runs(need):
+            yield f"With {has}, yours are too small: it takes {need}. New ones are in the price; an upgrade may do."
+        elif has.disk_gb < need.disk_gb:
+            yield f"Your disks are too small: {has.disk_gb:,g} GB of {need.disk_gb:,g}. New ones are in the price."
+        else:
+            yield f"Your hardware is large enough: it takes {need}."
+
+
+def conditions(found: Proposal) -> Iterator[str]:
+    """Yield what the plan relies on and Holdfast does not provide."""
+    needed = [words for _, words in found.answers.unused if words.startswith(CONDITION)]
+    if any(each.name == "Magento" for each in found.answers.apps):
+        needed.append(f"{CONDITION}you rent OpenSearch, which Magento requires")
+    if needed:
+        yield f"This plan holds {joined(needed)}. That is not in the price."
+    if found.load.bucket_gb:
+        yield (
+            "Uploads are in object storage, which your software must support. The price includes "
+            f"{found.load.bucket_gb:,.0f} GB there. Holdfast neither moves them nor backs them up: switch on "
+            "versioning, and copy the bucket to another provider."
+        )
+
+
 def open_points(found: Proposal, assumed: bool = True) -> list[str]:
-    """Return the words of the answers that were not used, and what was ``assumed`` for lack of an answer."""
-    unused = "; ".join(f'"{words}" ({key})' for key, words in found.answers.unused)
-    guessed = "; ".join(f"{key}: {value}" for key, value in assumptions(found.answers) if assumed)
-    points = {"Not used, so check whether it changes the plan": unused, "Assumed, so confirm or correct": guessed}
-    return [f"{what}: {words}." for what, words in points.items() if words]
+    """Return what was not used, what was interpreted, and what was ``assumed`` for lack of an answer."""
+    answers = found.answers
+    unused = (f'"{words}" ({key})' for key, words in answers.unused if not words.startswith(CONDITION))
+    read = {key: in_words(answers, key) for key in answers.given if QUESTIONS[key].menu and key != "software"}
+    said = {key: answers.given[key].partition(" (")[0] for key in read}
+    points = {
+        "Not used, so check whether it changes the plan": unused,
+        "Interpreted, so confirm or correct": (
+            f'"{said[key]}" as {value} ({key})'
+            for key, value in read.items()
+            if not all(each in said[key].lower() for each in value.lower().split(", "))
+        ),
+        "Assumed, so confirm or correct": (f"{key}: {value}" for key, value in assumptions(answers) if assumed),
+    }
+    lists = [f"{what}: {words}." for what, each in points.items() if (words := "; ".join(each))]
+    return [*lists, *(_guesses(answers) if found.cluster else ())]
+
+
+def _guesses(answers: Answers) -> Iterator[str]:
+    apps = [each for each in answers.apps if not each.software.fixed]
+    if names := unique(each.name.replace("other", "your software") for each in apps):
+        yield (
+            f"The folders, memory and speed of {joined(names)} are guesses, and the first cluster file runs a sample "
+            "instead. Try your own code in a lab before you buy."
+        )
+    if names := unique(each.name for each in apps if each.layout.cron):
+        yield f"Cron jobs are required for {joined(names)}. Switch on `schedule` once your code is in place."
+    if any("queue" in answers.caches(each) for each in apps):
+        yield "Which command starts your background jobs? Write it under `workers`."
 
 
 def _section(title: str, points: Sequence[str]) -> Iterator[Line]:
@@ -91,7 +162,7 @@ def _alternatives(found: Proposal) -> Iterator[Line]:
     yield say(("Alternatives", "bold"), " (Holdfast builds the single server and the clusters)")
     yield from columns([*([Text(each, "dim") for each in head] for head in heads), *rows], indent=2)
     place = amount(PLACE_S[found.answers.hosting])
-    legend = f"Estimates, with prices of {found.prices.date}. They assume that the site is down for {place} a year."
+    legend = f"Estimates; prices of {found.prices.date}. Downtime includes {place} a year without power or network."
     counts = [sum(size.count for size in each.sizes) for each in found.alternatives if each.by_holdfast]
     legend += " More servers can cost less, because each is smaller." * (counts != sorted(counts))
     yield say((legend, "dim"), indent=2)
@@ -115,10 +186,13 @@ def _recommendation(found: Proposal, cluster: Alternative) -> Iterator[Line]:
     price = Money(cluster.monthly, found.prices.currency)
     yield say((f"A {cluster.name} meets your goals on paper, for about {price} a month", "bold"))
     yield from _bill(found, cluster)
+    if found.answers.second_place is SecondPlace.BACKUPS and found.answers.has_data:
+        yield say("It survives a fire only once the cluster file names your off-site storage.", indent=2, hang=2)
 
 
 def _bill(found: Proposal, cluster: Alternative) -> Iterator[Line]:
-    yield from (say(str(each), indent=2, hang=2) for each in (*cluster.sizes, *purchase(found, cluster)))
+    facts = (*cluster.sizes, *purchase(found, cluster), *conditions(found))
+    yield from (say(str(each), indent=2, hang=2) for each in facts)
     yield say("Costs: " + (", ".join(f"{item} {cost:,}" for item, cost in cluster.costs) or "none"), indent=2, hang=2)
     total, hour = (Money(it, found.prices.currency) for it in (cluster.with_work(found.prices), found.prices.hour))
     yield say(f"With {cluster.hours} hours of work at {hour}, it comes to {total}.", indent=2, hang=2)

@@ -1,6 +1,6 @@
 software: Rails
 database: Postgres
-staff: team
+staff: team on call
 hosting: cloud
 business: API
 extras: Sidekiq, Redis
@@ -9,3 +9,4 @@ peak: the same
 growth: x3 in half a year
 data: 200 GB
 uploads: none
+page_ms: 30

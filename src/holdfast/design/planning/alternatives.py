@@ -11,7 +11,7 @@ from math import ceil, isinf
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
-from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, SecondPlace, Staff
+from holdfast.design.planning.answers import Answers, Business, Hardware, Hosting, Loss, SecondPlace, Staff
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Servers, first_file, lab_servers, spec_of
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
@@ -72,7 +72,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     updates_s = UPDATES * (SWITCHOVER_S if dead else REBOOT_S)
     downtime_s = DEATHS * (DAY_S if isinf(outage_s) else outage_s) + updates_s + place_s
     work = "Somebody who knows Linux reads alerts, checks updates and replaces dead servers."
-    hours = 2 + bool(dead) + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second)
+    hours = 2 + bool(dead) + ceil(sum(each.count for each in sizes) / 2) + 3 * len(second) + answers.app_count // 3
     found = Alternative(name, sizes, costs, outage_s, downtime_s, loses, survives, work, hours, by_holdfast=True)
     return replace(found, misses=tuple(_misses(found, answers, prices)))
 
@@ -102,7 +102,8 @@ def _alone(answers: Answers, standby: bool) -> tuple[int, float, Loss | None, st
     """Return the same for a single server."""
     if standby:
         return 0, BY_HAND_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
-    outage_s = BY_HAND_S[answers.staff] + REBUILD_S + RESTORE_GB_S * (answers.data_gb + answers.uploads_gb)
+    stored_gb = answers.data_gb + answers.uploads_gb * answers.on_disk
+    outage_s = BY_HAND_S[answers.staff] + REBUILD_S + RESTORE_GB_S * stored_gb
     loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
     return 0, outage_s, loses, "A dead server, once a person has restored off-site backups on another one."
 
@@ -136,7 +137,9 @@ def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
         downtime_s = DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED]
         survives = "A dead server, once the provider has repaired it."
         work = "A hosting company runs the server and its daily backups. You keep the application up to date."
-        found = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, 1)
+        found = Alternative(
+            name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, 1 + answers.app_count // 4
+        )
         yield replace(found, misses=tuple(_misses(found, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_servers(answers) + [frozenset({"database", "backup"})] * 2 * database
     if sizes := sizes_of(answers, prices, hosts, 1):
@@ -157,21 +160,25 @@ def app_servers(answers: Answers) -> int:
 
 def least_price(answers: Answers, prices: Prices) -> int:
     """Return the price of the smallest server, without anything that later answers add."""
-    size = Size(1, "", min(prices.servers, key=lambda each: each.price), LEAST_DISK_GB, 0, ())
-    return sum(price for _, price in _costs(replace(answers, second_place=SecondPlace.NONE), prices, [size], 0))
+    size = Size(1, "", min(prices.servers, key=lambda each: each.price), LEAST_DISK_GB, 0, (), Hardware(0, 0, 0))
+    return sum(price for item, price in _costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 
 def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int, care: float = 1) -> Costs:
     """``entries``: how many sites have several servers to lead visitors to. ``care``: the factor for managed ones."""
     hosting, own = answers.hosting, answers.hosting is Hosting.OWN
-    level = prices.hyperscaler if hosting is Hosting.HYPERSCALER else 1
-    new = [each for each in sizes for _ in range(each.count)][answers.existing :]
+    level = {Hosting.HYPERSCALER: prices.hyperscaler, Hosting.DIGITALOCEAN: prices.digitalocean}.get(hosting, 1)
+    every, has, load = [each for each in sizes for _ in range(each.count)], answers.existing_size, load_of(answers)
+    kept, new = every[: answers.existing], every[answers.existing :]
+    new += [each for each in kept if has and not has.runs(each.need)]
+    disks = new + [each for each in kept if has and has.runs(each.need) and has.disk_gb < each.need.disk_gb]
     entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
-    outside_gb = backups_gb(load_of(answers), bool(answers.databases))
+    outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     items = {
         "servers": care * sum(each.server.price for each in new) * (prices.own if own else 1),
-        "disks": care * sum(each.disk_gb for each in new) * (prices.own_disk_gb if own else prices.disk_gb),
+        "disks": care * sum(each.disk_gb for each in disks) * (prices.own_disk_gb if own else prices.disk_gb),
         entry: 0 if own else entries * (prices.floating_address if hosting.provider else prices.balancer),
+        "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
@@ -180,11 +187,8 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
 def _misses(each: Alternative, answers: Answers, prices: Prices) -> Iterator[tuple[str, str]]:
     if each.outage_s > answers.outage_s:
         lasts = "until it is back" if isinf(each.outage_s) else f"for up to {amount(each.outage_s)}"
-        whose = "your" if "outage" in answers.given else "the assumed"
-        yield (
-            "outage",
-            f"a dead server interrupts the service {lasts}, and {whose} limit is {amount(answers.outage_s)}",
-        )
+        limit = f"{'your' if 'outage' in answers.given else 'the assumed'} limit is {amount(answers.outage_s)}"
+        yield "outage", f"a dead server interrupts the service {lasts}, and {limit}"
     if each.downtime_s > answers.downtime_s:
         limit = amount(answers.downtime_s)
         yield "downtime", f"it would be down for about {amount(each.downtime_s)} a year, and your limit is {limit}"

@@ -5,62 +5,74 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from holdfast.design.planning.choices import Choice
-from holdfast.design.planning.software import CACHE_WORDS, MYSQL, Database, Software
+from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, MYSQL, Database, Layout, Software
 from holdfast.design.planning.units import amount
+
+_IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, outsourced, agency"
 
 
 class Business(Choice):
     """What the application is for."""
 
-    SHOP = "shop", "the public buys or books: online shop, tickets, hotel"
+    SHOP = (
+        "shop",
+        "the public buys or books: online shop, shopping, webshop, store, e-commerce, tickets, booking, hotel",
+    )
     WHOLESALE = "wholesale", "regular customers log in and order: B2B shop"
-    SITE = "site", "people read a few pages: website, blog, news, library, university"
+    SITE = "site", "people read a few pages: website, blog, news, magazine, library, university, school website"
     ASSOCIATION = "association", "a site for members: club, charity"
-    SERVICE = "service", "people log in and work, learn or play: web application, SaaS, API, e-learning"
-    RECORDS = "records", "staff work all day with confidential data: clinic, law firm, notary"
+    SERVICE = "service", "people log in and work, learn or play: web application, SaaS, API, e-learning, school, tool"
+    RECORDS = "records", "staff work all day with confidential data: clinic, hospital, law firm, notary"
     OTHER = "other", "none of these; planned with 20 requests a visit"
 
 
 class Extra(Choice):
     """What applications need beside a database."""
 
-    QUEUE = "queue", "a queue for background jobs: workers, Celery, Sidekiq"
+    QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
-    MAIL = "mail", "sending mail: email"
+    MAIL = "mail", "sending mail: email, e-mail, SMTP"
+    CRON = "cron", ": scheduled jobs"
     STAGING = "staging", "a copy on which to try updates"
-    OTHER = "other", "a service that Holdfast does not run: Elasticsearch, RabbitMQ, Kafka"
+    OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
     NONE = "none", ": no, nothing"
 
 
 class Loss(Choice):
     """How much confirmed data the death of a server may cost, from most to least."""
 
-    DAY = "day", "all since last night's backup"
+    DAY = "day", "all since last night's backup: yesterday"
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
     SECONDS = "seconds", "the very last changes"
-    NONE = "none", ": nothing, zero"
+    NONE = "none", ": nothing, zero, no loss, no data loss, can't lose any, can't lose anything"
     NEVER = "never", "like none, and saving stops while there is no second copy"
 
 
 class Staff(Choice):
     """Who looks after the servers."""
 
-    NOBODY = "nobody", "nobody here can run a Linux server"
-    PART_TIME = "part-time", "somebody who knows Linux, but is not there every day: volunteer"
-    DEVELOPER = "developer", "somebody who knows Linux, beside other daily work: me"
-    ADMINISTRATOR = "administrator", "somebody whose daily job it is: admin, IT guy, IT department, agency"
-    TEAM = "team", "several people, day and night: team on call"
+    NOBODY = "nobody", "nobody here can run a Linux server: no one, none, none of us"
+    PART_TIME = (
+        "part-time",
+        "somebody who knows Linux, but is not there every day: volunteer, freelancer, friend, student",
+    )
+    DEVELOPER = (
+        "developer",
+        "somebody who knows Linux, beside other daily work: me, I do, myself, us, dev, engineer, CTO, team",
+    )
+    ADMINISTRATOR = "administrator", f"somebody whose daily job it is: admin, sysadmin, DevOps, {_IT_STAFF}"
+    TEAM = "on call", "several people, day and night: team on call, 24/7"
 
 
 class Hosting(Choice):
     """Whose servers they are."""
 
     HETZNER = "Hetzner", ": Hetzner Cloud"
-    DIGITALOCEAN = "DigitalOcean"
-    RENTED = "rented", "any provider with a private network and a load balancer: cloud, OVH, Scaleway"
+    DIGITALOCEAN = "DigitalOcean", ": Digital Ocean"
+    RENTED = "rented", "with a private network and a load balancer: provider, cloud, OVH, Scaleway, Linode, IONOS"
     VPS = "VPS", "any rented servers that have public addresses only: dedicated"
-    HYPERSCALER = "hyperscaler", "Amazon, Microsoft or Google: AWS, Azure, Google Cloud"
-    OWN = "own", "your own or donated hardware: on premises, colocation, Proxmox, VMware"
+    HYPERSCALER = "hyperscaler", "Amazon, Microsoft or Google: AWS, Azure, Google Cloud, GCP"
+    OWN = "own", "your hardware: donated, on premises, on-prem, in-house, server room, colocation, Proxmox, VMware"
     SHARED = "shared", "web space without root access: shared hosting"
 
     @property
@@ -68,13 +80,25 @@ class Hosting(Choice):
         """Its name under `announce`, if Holdfast can have it move a floating address."""
         return self.lower() if self in (Hosting.HETZNER, Hosting.DIGITALOCEAN) else ""
 
+    @property
+    def disk_years(self) -> int:
+        """How far ahead disks are planned. A cloud's volumes can be enlarged at any time."""
+        return 3 if self in (Hosting.OWN, Hosting.VPS) else 1
+
+
+class Storage(Choice):
+    """Where uploads are kept."""
+
+    FOLDERS = "folders", "on the cluster's disks: disk, local, servers"
+    BUCKET = "object storage", "rented, if the application supports it: S3, bucket"
+
 
 class SecondPlace(Choice):
     """What another place is wanted for."""
 
-    BACKUPS = "backups", ": off-site backups"
-    STANDBY = "standby", "also servers that can take over"
-    NONE = "none"
+    BACKUPS = "backups", ": backup, off-site backups"
+    STANDBY = "standby", "also servers that can take over: second site"
+    NONE = "none", ": no, nothing"
 
 
 class Counted(StrEnum):
@@ -114,6 +138,22 @@ class Money:
 
 
 @dataclass(frozen=True, slots=True)
+class Hardware:
+    """What a server has, or needs."""
+
+    processors: float
+    memory_gb: float
+    disk_gb: float
+
+    def runs(self, need: "Hardware") -> bool:
+        """Tell whether processors and memory are enough. Disks can be added."""
+        return self.processors >= need.processors and self.memory_gb >= need.memory_gb
+
+    def __str__(self) -> str:
+        return f"{self.processors:g} processors, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
+
+
+@dataclass(frozen=True, slots=True)
 class App:
     """So many applications of one kind, under the name by which they were picked."""
 
@@ -121,6 +161,11 @@ class App:
     count: int
     software: Software
     database: Database
+
+    @property
+    def layout(self) -> Layout:
+        """Its folders, as far as they are known."""
+        return LAYOUTS.get(self.name, Layout())
 
     def __str__(self) -> str:
         return f"{self.count} {self.name}" if self.count > 1 else self.name
@@ -134,6 +179,7 @@ class Answers:
     data is per year. ``outage_s``: the longest outage after the death of a server. ``downtime_s``: all outages of a
     year together, infinite without a goal. ``servers``: 0 for as many as it takes. ``rush``: the peak, if it was
     given as traffic. ``unused``: the words that play no part in the plan, as (key, words).
+    ``existing_size``: that of the ``existing`` servers, if it is known.
     """
 
     business: Business
@@ -159,6 +205,8 @@ class Answers:
     logs_s: float
     page_ms: float
     existing: int
+    existing_size: Hardware | None
+    storage: Storage
     name: str
     notes: str
     given: Mapping[str, str]
@@ -170,7 +218,7 @@ class Answers:
 
     def caches(self, app: App) -> list[str]:
         """Return the layers of kind cache that an application uses. PHP keeps its sessions in one."""
-        cache = Extra.CACHE in self.extras or (app.software.sample == "php" and not app.software.fixed)
+        cache = Extra.CACHE in self.extras or app.software.sample == "php"
         return ["cache"] * cache + ["queue"] * (Extra.QUEUE in self.extras and not app.software.fixed)
 
     @property
@@ -194,9 +242,20 @@ class Answers:
         return all(each.software.hosted and "queue" not in self.caches(each) for each in self.apps)
 
     @property
+    def extensions(self) -> list[str]:
+        """Those that the answer about databases names."""
+        return [name for word, name in EXTENSIONS.items() if word in self.given.get("database", "").lower()]
+
+    @property
+    def on_disk(self) -> float:
+        """The share of uploads that is on the servers. Beside object storage, PHP sites still keep working files."""
+        return 1 if self.storage is Storage.FOLDERS else 0.05 * any(each.software.hosted for each in self.apps)
+
+    @property
     def has_uploads(self) -> bool:
-        """Whether the application keeps files outside its database."""
-        return self.uploads_gb + self.uploads_growth_gb > 0
+        """Whether an application keeps files on the servers."""
+        size_gb = (self.uploads_gb + self.uploads_growth_gb) * self.on_disk
+        return size_gb > 0 or any(each.layout.folders for each in self.apps)
 
     @property
     def has_data(self) -> bool:

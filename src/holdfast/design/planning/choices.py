@@ -1,15 +1,21 @@
 """Answers that are picked from a menu, by number or by a name that the menu shows. There are no hidden synonyms."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, NamedTuple, Self
 
-from holdfast.design.planning.units import NEGATION
+from holdfast.design.planning.units import NEGATION, plain
 from holdfast.model.fields import WordError, shown
 
 # Choice → its description. A choice is named by its `str`, and by the examples that follow a colon.
 Menu = Mapping[Any, str]
+# The choices that a choice narrows down: "part-time admin" is not ambiguous.
+_NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
+_NARROWS |= {"site": ("records",), "old PHP": ("PHP",), "container": ("Python", "Node.js", "Rails", "Java", "binary")}
+_NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "VPS", "hyperscaler"), ("rented",)) | {"standby": ("backups",)}
+_NARROWS |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
+_FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|(web ?)?sites?|apps?|servers?)\b|\W)*"
 
 
 class Choice(StrEnum):
@@ -30,7 +36,7 @@ class Choice(StrEnum):
 
 
 class Pick(NamedTuple):
-    """A choice, the name by which it was picked, how many of it, and the words after that name."""
+    """A choice, the name by which it was picked, how many of it, and the other words."""
 
     choice: Any
     name: str
@@ -44,29 +50,38 @@ def menu_lines(menu: Menu) -> list[str]:
     return [f"{at:2} {each!s:{width}}  {menu[each].lstrip(': ')}".rstrip() for at, each in enumerate(menu, start=1)]
 
 
-def picks(text: str, menu: Menu) -> list[Pick]:
+def picks(text: str, menu: Menu, other: Choice | None = None) -> list[Pick]:
     """Return the picks in "2, 5" or "12 wordpress and node". Raises WordError."""
-    parts = re.split(r"[,;+&]| and |(?<=[0-9]) (?=[0-9 ]+$)", text)
-    return [pick(part, menu) for part in [each.strip() for each in parts if each.strip()] or [text]]
+    parts = re.split(r"[,;+&]|\b(?:and|plus)\b|(?<=[0-9]) (?=[0-9 ]+$)", text)
+    return [pick(part, menu, other) for part in [each.strip() for each in parts if each.strip()] or [text]]
 
 
-def pick(text: str, menu: Menu) -> Pick:
-    """Return the choice with which a text begins. Raises WordError if there is none, or the rest contradicts it."""
+def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
+    """Return the choice that a text names, else ``other``. Raises WordError if it names several, or negates."""
     words, times = re.sub(r"^(.+) [x×] ?([0-9]+)$", r"\2 \1", re.sub("^(an?|our|my|the) ", "", text)), 1
-    if counted := re.fullmatch(r"([1-9][0-9]*)(?: ?[x×] ?| )(.+)", words):
+    if counted := re.fullmatch(r"([1-9][0-9]{0,2})(?: ?[x×] ?| )(?!year)(.+)", words):
         words, times = counted[2], int(counted[1])
     words = {str(at): str(each).lower() for at, each in enumerate(menu, start=1)}.get(words, words)
-    for found, name, choice in sorted(_named(words, menu), key=lambda each: (each[0].start(), -len(each[1])))[:1]:
-        rest = words[found.end() :].strip(" ,;/")
-        if not (found.start() or re.search(NEGATION, rest) or any(it != choice for *_, it in _named(rest, menu))):
-            return Pick(choice, name, times, "" if re.fullmatch("(web ?)?sites?|apps?|servers", rest) else rest)
+    names, rest = named(words, menu)
+    chosen = [each for each in names if not any(str(each) in _NARROWS.get(str(it), ()) for it in names)]
+    if len(chosen) == 1 and not re.search(NEGATION, rest):
+        rest = " ".join([names[it] for it in names if it not in chosen] + [rest] * (not re.fullmatch(_FILLER, rest)))
+        version = f"{names[chosen[0]]} " * bool(re.fullmatch("[0-9.]+", rest))
+        return Pick(chosen[0], names[chosen[0]], times, version + rest)
+    if other and not names and re.search("[a-z]", words):
+        return Pick(other, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *menu_lines(menu)))
-    raise WordError(f"{shown(text)} is not one of the choices", hint)
+    fault = f"names several choices ({', '.join(map(str, chosen))})" if chosen[1:] else "is not one of the choices"
+    raise WordError(f"{shown(text)} {fault}", hint)
 
 
-def _named(text: str, menu: Menu) -> Iterator[tuple[re.Match[str], str, Any]]:
-    for choice, description in menu.items():
-        for name in filter(None, (str(choice), *description.partition(": ")[2].split(", "))):
-            words = "[ _-]".join(map(re.escape, re.split("[ -]", name.lower())))
-            if found := re.search(rf"(?<!\w){words}(s|\.[0-9])?(?![\w-])", text):
-                yield found, name, choice
+def named(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
+    """Return the choices in a text, each with its longest name there, and the rest of the text."""
+    names = {name: it for it in menu for name in (str(it), *menu[it].partition(": ")[2].split(", ")) if name}
+    found: dict[Any, str] = {}
+    for name in sorted((each for each in names if each[:2].lower() in text), key=len, reverse=True):
+        words = "[ _-]".join(map(re.escape, re.split("[ -]", plain(name))))
+        text, count = re.subn(rf"(?<![\w-]){words}('?s|\.[0-9])?(?![\w-])", " ", text)
+        if count:
+            found.setdefault(names[name], name)
+    return found, " ".join(text.split()).strip(" ,;/")

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from ipaddress import IPv4Address, IPv4Network
-from math import ceil
 from string import ascii_lowercase
 
 from holdfast.design.errors import SpecError
@@ -29,7 +28,7 @@ LAB_VIP = f"{_LAB}.100"
 TOKEN_FILE = "provider.token"  # noqa: S105 (its name)
 # What a file without answers is made for.
 BARE = understood({"software": "python", "uploads": "none", "hosting": "own"})
-_FOLDERS = {"python": "app", "php": "site"}
+_FOLDERS = {"python": "app", "php": "site", "static": "site"}
 _STAMP = "\n# `holdfast init` may rewrite this file until you edit or apply it: "
 
 
@@ -84,11 +83,8 @@ class Servers:
 def lab_servers(count: int, standby: int = 0) -> Servers:
     """Return so many machines of a lab, in the main site and in a second one."""
     names = ascii_lowercase if count <= len(ascii_lowercase) else [f"s{number + 1:02}" for number in range(count)]
-    return Servers(
-        {names[number]: f"{_LAB}.{11 + number}" for number in range(count)},
-        LAB_VIP,
-        {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)},
-    )
+    second = {f"standby{number + 1}": f"{_LAB_STANDBY}.{11 + number}" for number in range(standby)}
+    return Servers({names[number]: f"{_LAB}.{11 + number}" for number in range(count)}, LAB_VIP, second)
 
 
 def app_folders(answers: Answers) -> dict[str, App]:
@@ -105,6 +101,8 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
     load, count = load_of(answers), len(servers.hosts)
     # Drills measure the layer that is called database.
     databases = {each: slug(each.name) if at else "database" for at, each in enumerate(answers.databases)}
+    # The kernel's page cache holds the rest of the hot data.
+    cache_gb = min(hot_gb(load), sizes[0].server.memory_gb / 4) if sizes else 0
     text = render(
         __package__,
         "cluster.yaml.j2",
@@ -119,8 +117,8 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         on=_placement(servers, bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
         connections=min(connections(answers), MOST_CONNECTIONS),
-        memory_mb=int(hot_gb(load) / max(1, len(databases))) * 1024,
-        logs={"days": ceil(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
+        memory_mb=int(cache_gb / max(1, len(databases))) * 1024,
+        logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,
         # Waiting for a replica costs so little that no plan does without it.
@@ -136,7 +134,9 @@ def _apart(text: str) -> str:
     except SpecError as error:
         keys = {text.splitlines()[each.line - 1] for each in error.problems if "the same" in each.message}
         if key := max((each for each in keys if each.endswith(":")), default=""):
-            return _apart(text.replace(f"\n{key}\n", f"\n{key[:-1]}b:\n"))
+            return _apart(
+                text.replace(f"\n{key}\n", f"\n{key[:-1]}b:\n    # The b avoids a clash of port numbers.\n")
+            )
     return text
 
 

@@ -7,17 +7,18 @@ from math import inf
 from typing import Any
 
 from holdfast.design.planning import units
-from holdfast.design.planning.answers import Counted, Money, Traffic
+from holdfast.design.planning.answers import Counted, Hardware, Money, Traffic
 from holdfast.design.planning.units import DAY_S, MONTH_S, NUMBER, YEAR_S, factor, number, per, time_s, unclear
 from holdfast.model.fields import WordError, shown
 
 MOST_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.
 LIKELY_PEAK = 50
-_MORE = r"[0-9%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b"
-_PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|people|members|staff|students|pupils|players)"
+_MORE = r"\b[0-9]|[%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b"
+_PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
+_PEOPLE += "students|pupils|players|patients)"
 _COUNTED = {
-    Counted.ONLINE: f"(?:concurrent|simultaneous) {_PEOPLE}|{_PEOPLE} (?:online|at once|at a time|at the same time)",
+    Counted.ONLINE: f"(concurrent|simultaneous) {_PEOPLE}|({_PEOPLE} )?(online|at once|at a time|at the same time)",
     Counted.VISITS: f"visits?|sessions|logins|{_PEOPLE}",
     Counted.ORDERS: "orders?|bookings?|sales|tickets|registrations|donations",
     Counted.PAGES: "pages?|(?:page ?)?views",
@@ -28,18 +29,32 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 
 
 def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
-    """Return the quantity with which a text begins, and the words after it. Of a range, the upper end counts.
+    """Return the quantity in a text, and the words around it. Of a range, the upper end counts.
 
     Words that could change its meaning are never left over: a number, a unit, a period, a negation.
     """
-    words = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1).split()
-    for end in range(len(words), 0, -1):
-        head, rest = " ".join(words[:end]).rstrip(",;"), " ".join(words[end:])
-        bare = re.fullmatch(f"{NUMBER}|no", head) and read is not servers
-        if not (rest and (bare or re.search(f"{_MORE}|{units.NEGATION}", rest))):
-            with suppress(WordError):
-                return read(head), rest
-    return read(" ".join(words)), ""
+    text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
+    # A head count says less than the rate that follows it.
+    lead = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
+    for before in ("", lead[0]) if lead and not re.search(f"{_MORE}|{units.NEGATION}", lead[1] or "") else ("",):
+        words = text.removeprefix(before).split()
+        for end in range(len(words), 0, -1):
+            head, rest = " ".join(words[:end]).rstrip(",;"), " ".join(words[end:])
+            bare = re.fullmatch(f"{NUMBER}|no", head) and read is not servers
+            if not (rest and (bare or re.search(f"{_MORE}|{units.NEGATION}", rest))):
+                with suppress(WordError):
+                    return read(head), (before + rest).strip(" ,;:")
+    return read(text), ""
+
+
+def hardware(text: str) -> tuple[Hardware | None, str]:
+    """Find a server's processors, memory and disk in a text. Return them and the rest; a part of them is a remark."""
+    part = r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors|([gt]b)(?: (?:of|ram|memory|disk|ssd))*)\b"
+    cores = [number(count) for count, unit in re.findall(part, text) if not unit]
+    sizes = sorted(data_gb(count + unit.lower()) for count, unit in re.findall(part, text) if unit)
+    if len(cores) == 1 and len(sizes) == 2:
+        return Hardware(cores[0], *sizes), re.sub(rf"{part}|\b(each|with|and)\b|[,;/]", "", text)
+    return None, text if "(" in text else re.sub(f"{part}.*", r"(\g<0>)", text)
 
 
 def traffic(text: str) -> Traffic:
@@ -79,9 +94,16 @@ def data_gb(text: str) -> float:
     return _within(units.size_gb(text), 0, 1e7, " GB")
 
 
+class Multiple(float):
+    """Growth as a multiple of today's size."""
+
+
 def yearly_gb(text: str) -> float:
-    """Read an amount of data in a period, by default a year; return that of a year."""
+    """Read an amount of data in a period, by default a year; return that of a year, or a `Multiple`."""
     what, period_s = per(text)
+    if not re.fullmatch(NUMBER, what):
+        with suppress(WordError):
+            return Multiple(growth(text))
     return data_gb(what) * (YEAR_S / (period_s or YEAR_S))
 
 
@@ -98,7 +120,7 @@ def downtime_s(text: str) -> float:
         return inf
     if text == "none":
         raise WordError("'none' can be read in two ways", "write no goal or 100 %")
-    if found := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", text):
+    if found := re.fullmatch("([0-9]{1,3}(?:[.,][0-9]+)?) ?(?:%|percent)", re.sub("^(99[.,0-9]*)$", r"\1%", text)):
         return round((1 - _within(float(found[1].replace(",", ".")), 50, 100, " %") / 100) * YEAR_S, 3)
     what, period_s = per(text)
     return time_s(what) * (YEAR_S / (period_s or YEAR_S))

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.design.planning.answers import Answers, Loss
+from holdfast.design.planning.answers import Answers, Hardware, Loss
 from holdfast.design.planning.prices import Prices, ServerClass
 
 Costs = tuple[tuple[str, int], ...]
@@ -14,7 +14,7 @@ class Load:
     """Requests a second in the busiest minutes of the busiest day: today, and in a year.
 
     ``factors``: the steps from the answer to these figures, as (figure, meaning).
-    ``data_gb``, ``uploads_gb``: in three years. ``logs_gb``: for as long as logs are kept.
+    ``data_gb``, ``uploads_gb``, ``bucket_gb``: as far ahead as disks are planned. ``logs_gb``: all that are kept.
     """
 
     today_per_s: float
@@ -22,6 +22,7 @@ class Load:
     factors: tuple[tuple[str, str], ...]
     data_gb: float
     uploads_gb: float
+    bucket_gb: float
     logs_gb: int
 
 
@@ -38,6 +39,7 @@ class Size:
     disk_gb: int
     capacity_per_s: float
     reasons: tuple[tuple[str, str], ...]
+    need: Hardware
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))

@@ -111,6 +111,6 @@ def _followed(plan: Planner, answers: Answers, change: Change, cures: str) -> Re
         helped = cures == "budget" or all(each.key != cures for each in found.refusals)
         for more in found.refusals[0].changes[:1] if helped else ():
             if more.answers.keys().isdisjoint(change.answers):
-                both = Change(f"{change.words}, and {more.words}", {**change.answers, **more.answers})
+                both = Change(f"{change.words}; {more.words}", {**change.answers, **more.answers})
                 return _followed(plan, answers, both, cures)
     return None

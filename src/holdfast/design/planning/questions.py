@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.design.planning import parsers
-from holdfast.design.planning.answers import Business, Extra, Hosting, Loss, SecondPlace, Staff
+from holdfast.design.planning.answers import Business, Extra, Hosting, Loss, SecondPlace, Staff, Storage
 from holdfast.design.planning.choices import Menu
 from holdfast.design.planning.software import DATABASES, SOFTWARE
 
@@ -28,27 +28,27 @@ class Question:
 _TRUST = {"yes": "they have one owner, or all owners accept that", "no": "they must be isolated from each other"}
 _TRAFFIC = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
 _PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
+_MACHINES = "2; 3 with 8 cores, 32 GB, 2 TB"
 QUESTIONS = {
     "software": Question("Which applications will run?", "other", "1, 7; Moodle; 12 WordPress", menu=SOFTWARE),
     "database": Question("Which database, not counting caches? Name one for all, or one each.", menu=DATABASES),
     "trust": Question("A hacked MySQL application can reach the others' data. May they share?", "yes", menu=_TRUST),
     "staff": Question("Who will look after the servers?", "developer", menu=Staff.menu()),
     "hosting": Question("Where will the servers be?", "rented", menu=Hosting.menu()),
-    "existing": Question("How many separate machines do you already have for this?", "none", "2", parsers.servers),
-    "budget": Question("What may it cost a month, without wages?", "no limit", "$90; 5k EUR once", parsers.budget),
+    "existing": Question("How many machines do you already have, of what size?", "none", _MACHINES, parsers.servers),
+    "budget": Question("What may it cost a month, without wages?", "no limit", "0; $90; 5k EUR once", parsers.budget),
     "business": Question("How is it mainly used?", "other", menu=Business.menu()),
     "extras": Question("What else do the applications need?", "mail", "queue, cache, mail", menu=Extra.menu()),
     "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.traffic),
     "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.peak),
     "growth": Question("How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.growth),
     "data": Question("How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.data_gb, "_gb"),
-    "data_growth": Question("How fast do the databases grow?", "", "1 GB a month", parsers.yearly_gb, "_gb"),
-    "uploads": Question("How large are uploads, outside object storage?", "", "5 GB; none", parsers.data_gb, "_gb"),
+    "data_growth": Question("How fast do the databases grow?", "", "1 GB a month; 30 %", parsers.yearly_gb, "_gb"),
+    "uploads": Question("How large are uploads and other files?", "", "5 GB; none", parsers.data_gb, "_gb"),
     "uploads_growth": Question("How fast do uploads grow?", "", "5 GB a year; none", parsers.yearly_gb, "_gb"),
+    "storage": Question("Where will uploads be kept?", menu=Storage.menu()),
     "servers": Question("How many servers do you want at the main site?", "any", "1; 3; 5", parsers.servers),
-    "outage": Question(
-        "When a server dies, how long may the outage last?", "", "30 s; 1 day", parsers.outage_s, "_s"
-    ),
+    "outage": Question("When a server dies, how long may you be down?", "", "30 s; 1 day", parsers.outage_s, "_s"),
     "downtime": Question("How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.downtime_s, "_s"),
     "loss": Question("When a server dies, how much saved data may be lost?", menu=Loss.menu()),
     "second_place": Question("In case of a fire, what do you want elsewhere?", "backups", menu=SecondPlace.menu()),

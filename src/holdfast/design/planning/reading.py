@@ -9,18 +9,19 @@ from statistics import mean
 from typing import Any
 
 from holdfast.design.planning import software
-from holdfast.design.planning.answers import Answers, App, Business, Counted, Extra, Loss, Traffic
-from holdfast.design.planning.choices import Pick, pick, picks
-from holdfast.design.planning.parsers import quantity
+from holdfast.design.planning.answers import Answers, App, Business, Extra, Loss, Storage, Traffic
+from holdfast.design.planning.choices import Pick, named, pick, picks
+from holdfast.design.planning.parsers import Multiple, hardware, quantity
 from holdfast.design.planning.questions import QUESTIONS, SEVERAL
 from holdfast.design.planning.size import busy_per_s
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount, plain, time_s
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, NEGATION, amount, plain, time_s
 from holdfast.model.fields import WordError
 
 LONGEST_ANSWER = 400
-# A call to an API is less work than a whole page: a rule of thumb.
-API_SHARE = 0.3
-_NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) know|unknown|no idea|not sure"
+_NOT_KNOWN = r"|\?+|(i |we )?(don'?t|do not) (know|care)|unknown|no idea|not sure|n/a"
+_SMALL = "(very )?(tiny|small|little|low)|not much"
+# People name these with their software or their database.
+_IMPLIED = {each: each.description for each in (Extra.QUEUE, Extra.CACHE)}
 _LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
 _REMARK = r"\(([^()]*)\)"
 
@@ -34,7 +35,7 @@ def checked(key: str, text: str) -> str:
         near = get_close_matches(key.lower(), QUESTIONS, n=1, cutoff=0.75)
         hint = f"did you mean {near[0]!r}?" if near else f"known: {', '.join(QUESTIONS)}"
         raise WordError("no such question", hint)
-    if re.fullmatch(_NOT_KNOWN, plain(text)):
+    if re.fullmatch(_NOT_KNOWN + f"|{_SMALL}" * (key in ("traffic", "data", "uploads")), plain(text)):
         return ""
     try:
         _read(key, text)
@@ -49,36 +50,49 @@ def checked(key: str, text: str) -> str:
 
 def _read(key: str, text: str) -> tuple[Any, list[str]]:
     """Return the meaning of an answer, and its words that play no part in it."""
+    text = hardware(text)[1] if key == "existing" else text
     question, words, remarks = QUESTIONS[key], plain(re.sub(_REMARK, " ", text)), re.findall(_REMARK, text)
     if question.read:
         value, rest = quantity(question.read, words)
         return value, [rest, *remarks]
     if not question.menu:
         return text, [text] * (key == "notes" and words not in ("no", "none", "nothing"))
-    if key == "loss" and re.fullmatch("[0-9.]+ ?(s|sec|second|min|minute|h|hour|day|week)s?", words):
-        return next(loss for loss, least_s in _LOSSES_S.items() if time_s(words) >= least_s), remarks
-    found = picks(words, question.menu) if key in SEVERAL else [pick(words, question.menu)]
+    if key == "loss" and re.match(r"0|[0-9.-]+ ?[a-z]|an? ", words):
+        lost_s, rest = quantity(time_s, words.replace("'s ", " of "))
+        return next(loss for loss, least_s in _LOSSES_S.items() if lost_s >= least_s), [rest, *remarks]
+    if key in ("software", "database") and _implied(words):
+        words = named(words, _IMPLIED)[1] or words
+    other = {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
+    found = picks(words, question.menu, other) if key in SEVERAL else [pick(words, question.menu, other)]
     counts = key in ("software", "staff")
     rests = [each.rest if counts or each.times == 1 else f"{each.times} {each.rest}".strip() for each in found]
     rests += [each.name for each in found if each.choice is Extra.OTHER]
     return found if key in SEVERAL else found[0].choice, [*rests, *remarks]
 
 
+def _implied(words: str) -> list[Extra]:
+    return [] if re.search(NEGATION, words) else list(named(re.sub(_REMARK, "", words), _IMPLIED)[0])
+
+
 def understood(given: Mapping[str, str]) -> Answers:
     """Return the meaning of `checked` answers, with assumptions for the others. Raises WordError if they conflict."""
     given = {key: given[key] for key in QUESTIONS if given.get(key)}
-    found: dict[str, Any] = {}
+    found: dict[str, Any] = {"existing_size": hardware(given.get("existing", ""))[0]}
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = given.get(key, question.usual)
         found[key + question.unit], rests = _read(key, text) if text else (_assumed(key, found), [])
-        unused += [(key, each) for each in rests if each]
+        unused += [(key, each) for each in rests if each.strip()]
+        if isinstance(times := found[key + question.unit], Multiple):
+            years = found["hosting"].disk_years
+            found[f"{key}_gb"] = found[key.replace("growth", "gb")] * (times**years - 1) / years
     apps = tuple(_apps(found.pop("software"), [each.choice for each in found.pop("database")]))
     rush = found["peak"] if isinstance(found["peak"], Traffic) else None
     if rush:
         busiest, usual = (busy_per_s(each, found["business"]) for each in (rush, found["traffic"]))
         found["peak"] = max(1.0, busiest / usual)
-    found["extras"] = tuple(dict.fromkeys(each.choice for each in found["extras"]))
+    implied = [each for key in ("software", "database") for each in _implied(plain(given.get(key, "")))]
+    found["extras"] = tuple(dict.fromkeys([each.choice for each in found["extras"]] + implied))
     answers = Answers(**found, apps=apps, rush=rush if found["peak"] > 1 else None, given=given)
     if rush and not answers.rush:
         unused.append(("peak", f"{rush}, which is no more than the usual traffic"))
@@ -113,16 +127,17 @@ def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
         case "data_growth" | "uploads_growth":
             return earlier[key.replace("growth", "gb")] * earlier["growth"] / 4
         case "uploads":
-            return 0.0 if all(each.choice is software.CONTAINER for each in earlier["software"]) else 5.0
+            return 5.0 * any(each.choice.database.engine != "" for each in earlier["software"])
+        case "storage":
+            contained = all(each.choice is software.CONTAINER for each in earlier["software"])
+            return Storage.BUCKET if contained else Storage.FOLDERS
         case "outage":
             return DAY_S if earlier["servers"] == 1 else 5 * MINUTE_S
         case "loss":
             return Loss.HOUR if earlier["outage_s"] > 4 * HOUR_S or earlier["servers"] == 1 else Loss.NONE
         case "page_ms":
-            api = earlier["business"] is Business.SERVICE and earlier["traffic"].counted is Counted.REQUESTS
-            kinds = [each.choice for each in earlier["software"]]
             # Nobody has said which application gets the traffic, so the slowest counts most.
-            times_ms = [each.page_ms * (API_SHARE if api and not each.hosted else 1) for each in kinds]
+            times_ms = [each.choice.page_ms for each in earlier["software"]]
             return round(mean((max(times_ms), mean(times_ms))))
     return []
 
@@ -134,7 +149,8 @@ def matters(answers: Answers, key: str) -> bool:
         "trust": answers.shares_mysql,
         "data": bool(answers.databases),
         "data_growth": bool(answers.databases),
-        "uploads_growth": answers.has_uploads,
+        "uploads_growth": answers.uploads_gb > 0,
+        "storage": answers.uploads_gb > 0,
         "loss": answers.has_data,
     }.get(key, True)
 
@@ -158,6 +174,7 @@ def in_words(answers: Answers, key: str) -> str:
     if question.unit == "_s":
         return question.usual if isinf(value) else amount(value) + yearly
     if key == "growth":
-        return f"{round((value - 1) * 100, 1):g} % a year" if value < 2 else f"{round(value, 2):g} times a year"
-    form = {"peak": str(answers.rush or "{:g} times"), "page_ms": "{:g} ms", "budget": "{} a month"}
+        return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
+    form = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}
+    form |= {"budget": "{} a month", "existing": f"{{}} with {size}" if (size := answers.existing_size) else "{}"}
     return form.get(key, "{}").format(value) if value else question.usual

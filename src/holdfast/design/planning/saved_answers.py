@@ -43,16 +43,15 @@ def read_answers(text: str, file: str) -> Answers:
     """Return the answers in a YAML text; ``file`` is its name in problems. Raises SpecError."""
     root, malformed = yamltext.read(text, file)
     if malformed or root is None or not isinstance(root.value, dict) or not root.value:
-        raise SpecError(
-            malformed or [Located(file, 1, 1, "this file contains no answers", "begin with software: PHP")]
-        )
+        raise SpecError(malformed or [Located(file, 1, 1, "this file contains no answers", "write software: PHP")])
     given = {}
     wrong: list[Located] = []
     # The databases must fit the applications, so they are read last.
     for key, entry in sorted(root.value.items(), key=lambda each: each[0] == "database"):
         try:
             given[key] = checked(key, _as_written(entry.node))
-            understood({} if wrong else given)
+            if key == "database" and not wrong:
+                understood(given)
         except WordError as error:
             wrong.append(Located(file, entry.at.line, entry.at.column, f"{key[:60]}: {error}", error.hint))
     if wrong:
@@ -76,7 +75,9 @@ def answers_text(answers: Answers) -> str:
         offered = ", ".join(map(str, question.menu)) or question.examples or "any text"
         lines += ["", *(f"# {each}" for each in wrap(f"{question.text} ({offered})", 114))]
         text = answers.given.get(key, "")
-        written = text if re.fullmatch(r"\w[^:#]*", text) else json.dumps(text, ensure_ascii=False)
+        written = (
+            text if re.fullmatch(r"(?i)(?!true|false|null)\w[^:#]*", text) else json.dumps(text, ensure_ascii=False)
+        )
         lines.append(f"{key}: {written if text else f' # assumed: {in_words(answers, key)}'}")
     return "\n".join((*lines, ""))
 

@@ -3,7 +3,16 @@
 from collections.abc import Iterator, Sequence
 from math import ceil, inf, prod
 
-from holdfast.design.planning.answers import Answers, Business, Counted, Extra, Traffic
+from holdfast.design.planning.answers import (
+    Answers,
+    Business,
+    Counted,
+    Extra,
+    Hardware,
+    SecondPlace,
+    Storage,
+    Traffic,
+)
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, rounded
@@ -29,8 +38,6 @@ DISK_FULL = 0.8
 CLUSTER_PRICE, AT_REST = 1.25, 0.15
 # The database's share of the work for a request. It all falls on the leader, however many replicas there are.
 DATABASE_SHARE = 0.2
-# Disks are planned further ahead than processors: servers are easier to add than data is to move.
-YEARS = 3
 SYSTEM_MEMORY_GB, SYSTEM_DISK_GB, METRICS_GB, LEAST_LOGS_GB = 2.0, 20, 8, 10
 LEAST_DISK_GB, LARGEST_DISK_GB = 40, 30_000
 # The share of the data that is best kept in memory, and the most that is worth it.
@@ -49,12 +56,14 @@ def load_of(answers: Answers) -> Load:
     usual_per_s = busy_per_s(usual, answers.business)
     per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * answers.growth
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
+    uploads_gb = answers.uploads_gb + answers.hosting.disk_years * answers.uploads_growth_gb
     return Load(
         usual_per_s * answers.peak,
         usual_per_s * answers.peak * answers.growth,
         ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
-        answers.data_gb + YEARS * answers.data_growth_gb,
-        answers.uploads_gb + YEARS * answers.uploads_growth_gb,
+        answers.data_gb + answers.hosting.disk_years * answers.data_growth_gb,
+        uploads_gb * answers.on_disk,
+        uploads_gb * (answers.storage is Storage.BUCKET),
         _up(lines * LINE_GB, LEAST_LOGS_GB),
     )
 
@@ -117,7 +126,8 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         busy = needed * (app_share + database * DATABASE_SHARE)
         memory = {
             "the system": SYSTEM_MEMORY_GB,
-            "applications": app * (max(2, needed * app_share) * worker_gb + IDLE_GB * (answers.app_count - 1)),
+            "applications": app * (2 * max(1, needed * app_share) * worker_gb + IDLE_GB * (answers.app_count - 1)),
+            "workers": app * 2 * worker_gb * any("queue" in answers.caches(each) for each in answers.apps),
             "caches and queues": app * IDLE_GB * sum(len(answers.caches(it)) * it.count for it in answers.apps),
             "a staging copy": app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
             "the database's cache": database * max(hot_gb(load), IDLE_GB * len(answers.databases)),
@@ -132,11 +142,17 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         reasons = (
             ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
             ("memory", _shares(memory)),
-            ("disk", f"on the fullest server in {YEARS} years, {_shares(disk)}; a fifth stays free"),
+            (
+                "disk",
+                f"in {12 * answers.hosting.disk_years} months, up to {_shares(disk)}; a fifth stays free",
+            ),
         )
         disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()) / DISK_FULL, 20))
+        need, has = Hardware(ceil(least), ceil(sum(memory.values())), disk_gb), answers.existing_size
+        if has and has.runs(need) and answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY:
+            server = server.model_copy(update={"processors": int(has.processors), "memory_gb": int(has.memory_gb)})
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
-        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons))
+        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need))
     return tuple(found)
 
 
@@ -151,17 +167,14 @@ def _role(duties: Duties, has_database: bool) -> str:
 
 
 def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
+    staged = (Extra.STAGING in answers.extras) / answers.app_count
     uses = (
         ("database", "the database with room to work", WORKING * load.data_gb),
         ("database", "a restore test", load.data_gb),
         ("files", "uploads", load.uploads_gb),
         ("backup", "backups", backups_gb(load, has_database)),
         ("app", "releases", answers.app_count - 1),
-        (
-            "app",
-            "a staging copy",
-            (load.data_gb + load.uploads_gb) / answers.app_count * (Extra.STAGING in answers.extras),
-        ),
+        ("app", "a staging copy", staged * (load.data_gb + load.uploads_gb)),
         ("logs", "logs and their archive", load.logs_gb * (1 + (load.logs_gb > LEAST_LOGS_GB))),
         ("metrics", "metrics", METRICS_GB),
     )

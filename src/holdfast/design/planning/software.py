@@ -26,16 +26,17 @@ MYSQL_ADVICE = "MySQL here means MariaDB with Galera, which differs a little and
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", instead="continuous off-site backups, such as Litestream's, on one server")
 DATABASES = {
-    DEFAULT_DATABASE: "also: Postgres, PostGIS",
+    DEFAULT_DATABASE: "also: Postgres, PostGIS, pgvector",
     MYSQL: "also: MariaDB, Percona",
-    NO_DATABASE: "",
-    EXTERNAL: "somebody else runs it, and will go on doing so",
+    NO_DATABASE: ": no, no database",
+    EXTERNAL: "somebody else runs it, and will go on doing so: RDS",
     SQLITE: "",
     Database("SQL Server", instead="log shipping or an Always On availability group"): "also: MSSQL",
     Database("Oracle", instead="Oracle Data Guard"): "",
     Database("MongoDB", instead="a replica set, or rent it as a managed service"): "",
     Database("another database", instead="its maker's replication"): ": other, Access, Db2, Firebird, Cassandra",
 }
+EXTENSIONS = {"postgis": "postgis", "pgvector": "vector"}
 CACHE_WORDS = "a cache for sessions or pages: Redis"
 
 
@@ -43,7 +44,7 @@ CACHE_WORDS = "a cache for sessions or pages: Redis"
 class Software:
     """A kind of application. ``sample``: the first application that stands in for it. ``database``: the usual one.
 
-    ``page_ms``: processor time for one page with its queries. ``worker_gb``: its memory for each processor. Both are
+    ``page_ms``: processor time for one page with its queries. ``worker_gb``: the memory of one process. Both are
     rules of thumb. ``unfit``: why Holdfast cannot run it; ``advice`` then says what to do instead.
     """
 
@@ -58,7 +59,7 @@ class Software:
     @property
     def hosted(self) -> bool:
         """Whether every web host runs it."""
-        return self.sample in ("wordpress", "php")
+        return self.sample in ("wordpress", "php", "static")
 
     @property
     def fixed(self) -> bool:
@@ -71,16 +72,10 @@ class Software:
 
 _PLUGINS = "You will update WordPress and its plugins on a staging copy or by a release, not on the live site."
 _PHP = "The servers have PHP 8.4 only, and code is read-only there. Check that your version and plugins allow both."
-_OLD = (
-    "The servers have PHP 8.4 only, so old code must be ported first; that work is not in the price. "
-    "`holdfast check` finds code that PHP 8.4 refuses."
-)
+_OLD = "Old code must first be ported to PHP 8.4, which is not in the price. `holdfast check` finds the usual faults."
 _UNTRIED = "Holdfast has no tested example for {}. It runs as an ordinary program: try yours in a lab."
 _IMAGE = "A container cannot use shared folders, so its uploads belong in object storage. You patch its image."
-_OTHER = (
-    "Holdfast does not know your software. This plan holds only if it runs on Debian 13, speaks HTTP, and can run on "
-    "several servers at once. Ask its maker."
-)
+_OTHER = "Your software must run on Debian 13, speak HTTP, and run on several servers at once. Ask its maker."
 WORDPRESS = Software("WordPress", 150, "wordpress", MYSQL, advice=_PLUGINS)
 WOOCOMMERCE = Software("WooCommerce", 300, "wordpress", MYSQL, advice=_PLUGINS)
 OLD_PHP = Software("old PHP", 100, "php", MYSQL, advice=_OLD)
@@ -94,19 +89,19 @@ SOFTWARE = {
     Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
     Software("Python"): ": Django, Flask, FastAPI",
-    Software("Node.js", 20, "node"): ": Node, Express, Next.js",
+    Software("Node.js", 20, "node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt",
     Software("Rails", 80, worker_gb=0.75, advice=_UNTRIED.format("your own Rails code")): ": Ruby, Ruby on Rails",
     Software("Java", 30, worker_gb=1.0, advice=_UNTRIED.format("Java")): ": Spring Boot, Tomcat, Kotlin",
     Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
     CONTAINER: "one image that serves HTTP: Docker",
-    Software("static", 2, "php", NO_DATABASE, 0.1): "only files: HTML",
+    Software("static", 2, "static", NO_DATABASE, 0.1): "only files: HTML, Hugo, Jekyll",
     OTHER: "any other web application for Linux",
     Software(
         "Windows",
         unfit="your application needs Windows, and Holdfast runs on Debian only",
         advice="Ask its maker for a hosted version. If it stays with you, keep daily off-site backups of the whole "
         "server, and test a restore. If a day's outage is too long, replicate it as a virtual machine.",
-    ): "needs Windows, as older C# does: IIS, .NET Framework",
+    ): "needs Windows, as older C# does: IIS, .NET Framework, ASP.NET Framework",
     Software(
         "not HTTP",
         unfit="it balances and fails over web applications only, and yours does not speak HTTP",
@@ -122,4 +117,26 @@ SOFTWARE = {
         unfit="your software runs as a single instance, or brings its own database and services",
         advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
     ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The folders that a PHP product writes to, its cron job, and its document root."""
+
+    folders: str = ""
+    cron: str = ""
+    root: str = "public"
+
+
+LAYOUTS = {
+    "Laravel": Layout("storage", "php artisan schedule:run"),
+    "Drupal": Layout("web/sites/default/files, private", "vendor/bin/drush cron", "web"),
+    "Joomla": Layout("public/images, cache, logs, tmp", "php public/cli/joomla.php scheduler:run --all"),
+    "TYPO3": Layout("public/fileadmin, public/typo3temp, var", "vendor/bin/typo3 scheduler:run"),
+    "Moodle": Layout("moodledata", "php admin/cli/cron.php"),
+    "Nextcloud": Layout("data", "php public/cron.php"),
+    "MediaWiki": Layout("images", "php public/maintenance/run.php runJobs"),
+    "Magento": Layout("pub/media, var", "php bin/magento cron:run", "pub"),
+    "Shopware": Layout("public/media, public/thumbnail, files, var", "php bin/console scheduled-task:run --no-wait"),
 }

@@ -28,29 +28,21 @@ _TIMES = {
     "y|yrs?|years?|yearly|annually": YEAR_S,
 }
 _SIZES_GB = {"k": 1e-6, "m": 1e-3, "g": 1.0, "t": 1e3, "p": 1e6}
-_FACTORS = {"no|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?": 1.1}
+_FACTORS = {"no( growth| peaks?)?|none|flat|stable|(the )?same": 1.0, "not much|(a )?little|slow(ly)?|hardly": 1.1}
 _FACTORS |= {"twice|doubl(es?|ing)": 2.0, "tripl(es?|ing)": 3.0, "tenfold": 10.0}
-_SPELLED = {
-    "half an?": 0.5,
-    "(?:a )?few|several": 3,
-    "a couple of": 2,
-    "a dozen": 12,
-    "an?(?= (?:million|thousand))": 1,
-}
-_SPELLED |= {
-    word: at for at, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), start=1)
-}
+_SPELLED = {word: at for at, word in enumerate(re.split(" ", "one two three four five six seven eight nine ten"), 1)}
+_ROUGHLY = {"half an?": 0.5, "(?:a )?few|several": 3, "a couple of": 2, "a dozen": 12, "a(?= million| thousand)": 1}
 _HEDGE = (
-    r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than"
+    r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
     r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|is fine|is ok)$"
 )
-NEGATION = r"\b(?:no|not|never|without|except|\w+n't)\b"
+NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n't)\b"
 
 
 def plain(text: str) -> str:
     """Return a text in small letters, with numbers in digits, and without "about" and the like."""
     text = re.sub(_HEDGE, "", " ".join(text.lower().replace("’", "'").split())).rstrip(".!")
-    for words, value in _SPELLED.items():
+    for words, value in (_ROUGHLY | _SPELLED).items():
         text = re.sub(rf"\b(?:{words})(?= |$)", str(value), text)
     return text
 
@@ -84,7 +76,7 @@ def number(text: str, whole: bool = False) -> float:
 
 def time_s(text: str) -> float:
     """Return a length of time: 90s, 1 hour, 1h30m, half a day."""
-    part, written = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^an? ", "1 ", text)
+    part, written = rf"({_DIGITS}) ?(?:working )?([a-z]+)(?: and | )?", re.sub("^(an?|next) ", "1 ", text)
     if re.fullmatch("0|zero|none|never", written):
         return 0.0
     if re.fullmatch(_DIGITS, written):
@@ -97,11 +89,11 @@ def time_s(text: str) -> float:
 
 def size_gb(text: str) -> float:
     """Return an amount of data: 500 MB, 1,5 TB."""
-    if re.fullmatch("0|no|none|nothing", text):
+    if re.fullmatch("0|no( uploads| files)?|none|nothing", text):
         return 0.0
     if re.fullmatch(_DIGITS, text):
         raise WordError(f"{text} needs a unit", f"write {text} MB, {text} GB or {text} TB")
-    found = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|(?<=[gt]))", text)
+    found = re.fullmatch(rf"({_DIGITS}) ?([kmgtp])(i?b|[a-z]{{3}}bytes?|igs?|(?<=[gt]))", text)
     if not found:
         raise unclear(text)
     binary = 1.024 ** (list(_SIZES_GB).index(found[2]) + 1) if found[3] == "ib" else 1.0

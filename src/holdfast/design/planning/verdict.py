@@ -10,19 +10,19 @@ from holdfast.design.planning.answers import Answers, Business, Hosting, Staff
 from holdfast.design.planning.first_file import USUAL_RTO_S
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
-from holdfast.design.planning.size import LARGEST_DISK_GB, YEARS, connections, load_of, processors
+from holdfast.design.planning.size import LARGEST_DISK_GB, connections, load_of, processors
 from holdfast.design.planning.units import HOUR_S, MINUTE_S, rounded
 from holdfast.model.spec import Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.templates import render
 
 # From here on, object storage is much cheaper than five copies on SSD.
-MUCH_DATA_GB = 500
+MUCH_DATA_GB = 100
 MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
 _ONE = Change("do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"})
 _ANY = Change("let Holdfast choose the number of servers", {"servers": "any"})
-_NO_UPLOADS = Change("keep uploads in object storage, paid on top", {"uploads": "none", "uploads_growth": "none"})
+_BUCKET = Change("keep uploads in object storage, if your software supports that", {"storage": "S3"})
 _NO_STANDBY = Change("keep off-site backups, without a standby site", {"second_place": "backups"})
 
 
@@ -53,7 +53,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         yield Refusal("budget", why + prices.in_words(answers.budget), hosted)
     if answers.has_uploads and all(each.software is software.CONTAINER for each in answers.apps):
         instead = "Keep uploads in object storage, or run the application without a container."
-        yield Refusal("uploads", "containers cannot share a folder of uploads", instead, (_NO_UPLOADS,))
+        yield Refusal("storage", "containers cannot share a folder of uploads", instead, (_BUCKET,))
     if answers.servers == 2:
         why = "automatic failover takes three servers: two cannot tell which of them is cut off"
         three = Change("add a third server", {"servers": "3"})
@@ -62,7 +62,8 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
 
 def _unsupported(answers: Answers) -> Iterator[Refusal]:
     rest = [each for each in answers.apps if not each.software.unfit]
-    only = {"software": ", ".join(map(str, rest))}
+    left = ", ".join(each.name for each in answers.apps if each.software.unfit)
+    only = {"software": f"{', '.join(map(str, rest))} (only if this runs elsewhere: {left})"}
     if "database" in answers.given:
         only["database"] = ", ".join(str(each.database) for each in rest)
     for kind in dict.fromkeys(each.software for each in answers.apps if each.software.unfit):
@@ -71,12 +72,12 @@ def _unsupported(answers: Answers) -> Iterator[Refusal]:
         why = f"it plans at most {MOST_APPS} applications for one cluster"
         yield Refusal("software", why, "Divide them into groups, and plan each group in a folder of its own.")
     for database in dict.fromkeys(each.database for each in rest if each.database.instead):
-        ways = {software.DEFAULT_DATABASE: f"migrate to {software.DEFAULT_DATABASE} first, at a cost of its own"}
+        ways = {software.DEFAULT_DATABASE: f"migrate from {database} to {software.DEFAULT_DATABASE} first"}
         if database is not software.SQLITE:
-            ways[software.EXTERNAL] = "keep that database outside the cluster and its price"
+            ways[software.EXTERNAL] = f"keep {database} outside the cluster"
+        names = ", ".join("{0}" if it.database.instead else str(it.database) for it in rest)
         changes = tuple(
-            Change(words, {"database": ", ".join(str(new if it.database.instead else it.database) for it in rest)})
-            for new, words in ways.items()
+            Change(it, {"database": f"{names.format(new)} (only if you {it})"}) for new, it in ways.items()
         )
         why = f"it runs {software.DEFAULT_DATABASE} and {software.MYSQL}, not {database}"
         yield Refusal("database", why, f"Keep your database and protect it with {database.instead}.", changes)
@@ -90,7 +91,7 @@ def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
             yield Refusal("database", f"the cluster file has no {each}", f"Add one: `engine: {each.engine}`.")
     if answers.app_count > len(spec.of_kind("app")):
         yield Refusal("software", "the cluster file lacks some of your applications", "Add a layer for each.")
-    if answers.has_uploads and "uploads" in answers.given and not spec.of_kind("files"):
+    if answers.uploads_gb * answers.on_disk and "uploads" in answers.given and not spec.of_kind("files"):
         why = "the cluster file has no shared folder, so each upload would be on one server only"
         yield Refusal("uploads", why, "Add `uploads: {kind: files}`, and list the folder under `files`.")
 
@@ -107,7 +108,7 @@ def missed_goals(found: Proposal) -> Iterator[Refusal]:
         "traffic",
         f"a server would need more than the price table offers ({most} processors, {LARGEST_DISK_GB:,} GB of disk). "
         f"{rounded(load.planned_per_s)} requests a second take {rounded(max(1, processors(found.answers, load)))} "
-        f"processors. Data and uploads reach {rounded(load.data_gb + load.uploads_gb)} GB in {YEARS} years",
+        f"processors. Data and uploads reach {rounded(load.data_gb + load.uploads_gb)} GB",
         "Check the factors of the load first. If they hold, you need a specialist to design for this scale.",
         (_ANY, *savings(found), _NO_STANDBY),
     )
@@ -117,7 +118,9 @@ def _ways_out(key: str, found: Proposal, cluster: Alternative) -> Iterator[Chang
     """Yield changes for a missed goal. The first one gives the goal up."""
     match key:
         case "budget":
-            yield from (Change("raise the budget", {key: str(cluster.monthly)}), *savings(found), _NO_STANDBY, _ONE)
+            currency = found.prices.currency * (found.prices.currency in found.prices.rates)
+            yield Change("raise the budget", {key: f"{cluster.monthly}{currency}"})
+            yield from (*savings(found), _NO_STANDBY, _ONE)
         case "loss" if cluster.loses:
             yield Change("accept the loss of the latest changes", {key: cluster.loses})
         case "loss" | "second_place":
@@ -128,7 +131,7 @@ def _ways_out(key: str, found: Proposal, cluster: Alternative) -> Iterator[Chang
         case "downtime":
             yield Change("accept more downtime", {key: _at_least(cluster.downtime_s)})
             yield Change("add a standby site", {"second_place": "standby"})
-            yield Change("have a standby site and a team on call", {"second_place": "standby", "staff": "team"})
+            yield Change("have a standby site and a team on call", {"second_place": "standby", "staff": "on-call"})
 
 
 def _at_least(length_s: float) -> str:
@@ -137,41 +140,25 @@ def _at_least(length_s: float) -> str:
 
 
 def savings(found: Proposal) -> Iterator[Change]:
-    """Yield changes that may make the cluster smaller or cheaper, and give up no goal for failures."""
+    """Yield changes that may make the cluster cheaper. A remark "only if ..." carries a condition into the plan."""
     answers, shop = found.answers, found.answers.business is Business.SHOP
     for months in (6, 3) if answers.growth >= 2 else ():
-        growth = f"{answers.growth ** (months / 12):.2f}x"
+        growth = f"{answers.growth ** (months / 12):.2f}x (only if you plan again within {months} months)"
         yield Change(f"buy for the next {months} months only, then plan again", {"growth": growth})
     if answers.peak >= RARE_PEAK and answers.hosting is not Hosting.OWN:
         words = "rent the large size only for peaks that you can foresee, paid on top"
-        yield Change(words, {"peak": "3x (servers must be enlarged before each big peak)"})
+        yield Change(words, {"peak": f"3x (only if you enlarge the servers before each peak of {answers.peak:.0f}x)"})
     if answers.peak >= RARE_PEAK and answers.rush and answers.rush.period_s <= HOUR_S and shop:
         words = "put a waiting room in front that admits a quarter of the rush at a time"
-        yield Change(words, {"peak": str(replace(answers.rush, count=ceil(answers.rush.count / 4)))})
+        admitted = replace(answers.rush, count=ceil(answers.rush.count / 4))
+        yield Change(words, {"peak": f"{admitted} (only if a waiting room holds back the rest of {answers.rush})"})
     if answers.hosted and answers.business is Business.SITE and "page_ms" not in answers.given:
-        yield Change("have a CDN serve four pages in five", {"page_ms": f"{answers.page_ms / 4:.1f}"})
+        words = "have a CDN serve four pages in five"
+        yield Change(words, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {words})"})
     if found.load.uploads_gb > MUCH_DATA_GB:
-        yield _NO_UPLOADS
+        yield _BUCKET
     if answers.hosting is Hosting.HYPERSCALER:
         yield Change("rent from a smaller provider", {"hosting": "rented"})
-
-
-def other_way(found: Proposal) -> str:
-    """Return the alternative that meets the goals and beats the cluster, with wages; "" if none does.
-
-    A goal that was only assumed must not sell a cluster to somebody who does not need one.
-    """
-    prices, given = found.prices, found.answers.given.keys()
-    others = (each for each in found.alternatives if not each.by_holdfast or each == found.cluster)
-    able = (each for each in others if given.isdisjoint(dict(each.misses)))
-    best = min(able, key=lambda each: each.with_work(prices), default=None)
-    if best is None or best.by_holdfast:
-        return ""
-    but = f" The catch: {'; '.join(why for _, why in best.misses)}." if best.misses else ""
-    return (
-        f"You may not need Holdfast: {best.name} meets the goals that you gave, for about "
-        f"{prices.money(best.monthly)} a month, or {prices.money(best.with_work(prices))} with wages.{but}"
-    )
 
 
 def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:

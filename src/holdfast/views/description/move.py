@@ -81,7 +81,7 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
         elif each.size_bytes:
             yield f"{takes}, assuming {size_words(IMPORT_BYTES_PER_S)} a second, uncompressed."
         else:
-            yield f"The size of {name} is unknown. Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB."
+            yield f"Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB that this application has in {name}."
     yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
     if (
         len(parts) > 1

@@ -8,9 +8,9 @@ from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.reading import assumptions, in_words
 from holdfast.design.planning.software import EXTERNAL
 from holdfast.design.planning.units import amount, rounded
-from holdfast.design.planning.verdict import other_way
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import LASTING
+from holdfast.moving.plan import Transfer, outage_s
 from holdfast.soak.record import read_record
 from holdfast.views.description.evidence import checks, evidence_words
 from holdfast.views.description.move import move_outage_words
@@ -18,7 +18,7 @@ from holdfast.views.description.proposal import capacity_per_s, money, outage_le
 from holdfast.views.description.situations import lost_words, situations, uploads_words, worst
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import noticed_words
-from holdfast.views.proposal import open_points, purchase, remedy_words
+from holdfast.views.proposal import conditions, open_points, other_way, purchase
 from holdfast.views.report.markdown import bullets, plain, prose, table
 from holdfast.views.text import capital, counted, joined
 
@@ -41,7 +41,8 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
     if proposal:
         yield f"**The verdict.** {prose(' '.join(_verdict(subject, proposal)))}"
         yield bullets(prose(f"{capital(each.because)}. {each.instead}".strip()) for each in proposal.refusals)
-        yield bullets(prose(f"{remedy_words(proposal, each)} for `holdfast init`.") for each in proposal.remedies)
+        if relied_on := " ".join(conditions(proposal)):
+            yield f"**The conditions.** {plain(relied_on)}"
     yield picture
     if proposal and proposal.cluster:
         yield "## Goals"
@@ -59,7 +60,10 @@ def _shortfalls(subject: Subject) -> Iterator[str]:
     if proposal and proposal.refusals:
         yield "**✗ This design does not fit your needs.** The verdict below says why."
     goals = _goal_rows(subject, proposal, proposal.cluster) if proposal and proposal.cluster else ()
-    if missed := [f"{goal}: {reached}. Wanted: {wanted}." for goal, wanted, reached, met in goals if met == MISSED]:
+    missed = [f"{goal}: {reached}. Wanted: {wanted}." for goal, wanted, reached, met in goals if met == MISSED]
+    if proposal and not proposal.refusals and len(missed) == 1 and missed[0].startswith(FIRE):
+        yield "**✗ Off-site backups are in the price, but you still have to set them up.**"
+    elif missed:
         yield f"**✗ As it stands, this design misses {counted(len(missed), 'goal')}.**"
         yield bullets(map(plain, missed))
     if failed := [each.test for each in checks(subject) if each.verdict is Verdict.BROKEN]:
@@ -107,13 +111,17 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
         "an hour."
     )
     yield from purchase(proposal, cluster)
+    answers = proposal.answers
     if len(subject.moves) == 1 and not proposal.refusals:
         yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
+    elif (stored_gb := answers.data_gb + answers.uploads_gb * answers.on_disk) and not proposal.refusals:
+        total = amount(outage_s(Transfer(stored_gb * 1e9)))
+        yield f"Moving in takes each application offline once. Moving all data at once would take roughly {total}."
 
 
 def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
     if proposal.refusals:
-        yield "Do not build it as it is."
+        yield "Do not build it as it is. `holdfast init` lists the changes that would help."
     if (cluster := proposal.cluster) and not proposal.refusals:
         missed = [goal for goal, *_, met in _goal_rows(subject, proposal, cluster) if met == MISSED]
         if missed == [FIRE]:
@@ -201,7 +209,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
 
 def _open_questions(subject: Subject) -> Iterator[str]:
     spec, proposal = subject.spec, subject.proposal
-    yield from map(plain, open_points(proposal) if proposal else ())
+    yield from map(prose, open_points(proposal) if proposal else ())
     if proposal and proposal.answers.has_uploads and not subject.folders:
         yield "**Where do the uploads go?** Until the cluster file names their folder, they are lost with a server."
     if not subject.offsite and (subject.databases or subject.folders):
@@ -220,8 +228,8 @@ def _open_questions(subject: Subject) -> Iterator[str]:
     ):
         yield (
             "**How do visitors get in?** The cluster file's floating address does not move at a provider. Give "
-            "`holdfast init` your servers' addresses. The way in is in the price, and may send visitors to a dead "
-            f"server for {amount(entry_s(proposal.answers.hosting))}."
+            "`holdfast init` your servers' addresses. Your provider's failover is in the price. It may send "
+            f"visitors to a dead server for {amount(entry_s(proposal.answers.hosting))}."
         )
     if spec.sites:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
