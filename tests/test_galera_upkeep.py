@@ -74,13 +74,13 @@ def test_what_mariadb_takes_is_taken(name: str, value: Scalar, text: str) -> Non
         ("init_connect", "a\nb", "one line", ""),
         ("binlog_format", "MIXED", "replication depends on it", "remove it"),
         ("wsrep_on", False, "replication depends on it", "remove it"),
-        ("port", 3307, "find each other", "addresses stand under hosts"),
+        ("port", 3307, "find each other", "remove it"),
         ("ssl_ca", "/etc/ca", "certificates", "remove it"),
         ("innodb_flush_log_at_trx_commit", 2, "lose their power", "remove it"),
         ("sync_binlog", 0, "lose their power", "remove it"),
         ("binlog_checksum", "NONE", "point-in-time recovery", "remove it"),
         ("log_slave_updates", False, "point-in-time recovery", "remove it"),
-        ("innodb_buffer_pool_size", "2G", "an option of its own", "buffer_pool: 2gb"),
+        ("innodb_buffer_pool_size", "2G", "an option of its own", "as buffer_pool"),
     ],
 )
 def test_what_it_refuses_or_the_cluster_suffers_from_is_told(
