@@ -355,6 +355,16 @@ def test_only_a_full_rehearsal_on_real_servers_replaces_the_estimate(desk: Desk)
     assert "30 minutes" in plan_after(2 * 10**9, 6000)
 
 
+@pytest.mark.parametrize(("name", "software"), [("galera", "Moodle"), ("offsite", "Django")])
+def test_uploads_in_object_storage_are_neither_backed_up_nor_imported(name: str, software: str) -> None:
+    text = document(name, f"{{software: {software}, uploads: 1.5 TB, storage: S3}}")
+    claims = "Uploaded files|(?:Back up the|Importing the|database and the|except|hour of|GB for) uploads"
+    assert re.findall(claims, text) == []
+    assert text.count("Allow 3.5 days") == 2
+    assert "no backup" in row(text, "Uploads in object storage .*")[-1]
+    assert "bucket" in row(text, "Somebody deleted uploads")[0]
+
+
 # Files
 
 

@@ -153,9 +153,10 @@ def import_(
     if not plan:
         bring(cluster_of(file, design), layer, data, found, replace, yes)
         return
-    answers = load_answers(file) if len(design.spec.of_kind("app")) == 1 else None
-    move = move_of(layer, records(file), answers, _sizes(data, found))
-    typer.echo(folded(move_plan(design, layer, move)), nl=False)
+    answers = load_answers(file)
+    own = answers if len(design.spec.of_kind("app")) == 1 else None
+    move = move_of(layer, records(file), own, _sizes(data, found))
+    typer.echo(folded(move_plan(design, layer, move, answers)), nl=False)
     if data or found:
         _try(file, design, data, found)
 

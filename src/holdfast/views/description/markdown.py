@@ -153,7 +153,8 @@ def _monitoring(subject: Subject) -> Iterator[str]:
 
 
 def _moves(subject: Subject) -> Iterator[str]:
-    apps = subject.proposal.answers.apps if subject.proposal else ()
+    answers = subject.proposal.answers if subject.proposal else None
+    apps = answers.apps if answers else ()
     for database in dict.fromkeys(each.database for each in apps if each.database.instead):
         yield f"Holdfast cannot import {database}. Converting it is a project of its own, and not part of this plan."
     outages = {name: move_outage_words(subject.main, name, move) for name, move in subject.moves.items()}
@@ -162,7 +163,7 @@ def _moves(subject: Subject) -> Iterator[str]:
     first, *others = sorted(outages, key=lambda name: not outages[name])
     if others:
         yield f"Move one application at a time. This is the plan for {plain(first)}."
-    yield from move_plan(subject.main, first, subject.moves[first])
+    yield from move_plan(subject.main, first, subject.moves[first], answers)
     for name in others:
         steps = f"{outages[name]} `holdfast import --plan --app {name}` lists the steps."
         yield f"**Then {plain(name)}.** {steps if outages[name] else 'It has no data to import.'}"

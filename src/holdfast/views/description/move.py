@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping
 
 from holdfast.design.design import Design
+from holdfast.design.planning.answers import Answers
+from holdfast.design.planning.size import load_of
 from holdfast.design.planning.units import amount
 from holdfast.model.spec import SiteOptions
 from holdfast.model.sql import SqlTerms
@@ -11,15 +13,24 @@ from holdfast.views.backups import size_words
 from holdfast.views.report.markdown import bullets
 from holdfast.views.text import joined
 
-DATABASE, UPLOADS = "the database", "the uploads"
+DATABASE, UPLOADS, WORKING_FILES = "the database", "the uploads", "the working files"
 NO_MORE = "Do not import again: that would erase the new data."
 # An outage that is longer does not fit into a night.
 NIGHT_S = 6 * 3600.0
 
 
-def move_plan(design: Design, application: str, move: Move) -> Iterator[str]:
+def move_plan(design: Design, application: str, move: Move, answers: Answers | None) -> Iterator[str]:
     """Yield the plan for one application, as blocks of Markdown."""
     parts = _parts(design, application, move)
+    if answers and load_of(answers).bucket_gb:
+        yield (
+            f"**First fill the bucket.** {bucket_words(answers)} Use your software's migration tool, or rclone: "
+            "`holdfast import` does not do it. Copy what is new once the old site is closed, and the other way if "
+            "you go back."
+        )
+        if UPLOADS in parts:
+            parts[WORKING_FILES] = parts.pop(UPLOADS)
+            yield "Leave the uploads out of the FOLDER below: the disks are sized for working files only."
     if not parts:
         yield (
             "The cluster keeps neither a database nor uploads for this application, so there is nothing to import. "
@@ -48,6 +59,17 @@ def move_outage_words(design: Design, application: str, move: Move) -> str:
     basis = "based on the rehearsal" if all(each.rehearsal for each in parts) else "a rough estimate until rehearsed"
     long = " A database specialist can shorten that." if _too_long(move.dump) else ""
     return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{long}"
+
+
+def bucket_words(answers: Answers) -> str:
+    """Return how today's uploads get into object storage."""
+    if not answers.uploads_gb:
+        return "There are no uploads to copy to object storage yet."
+    copy = Transfer(answers.uploads_gb * 1e9)
+    return (
+        f"Unless they are there already, copy the {answers.uploads_gb:,g} GB of uploads to object storage while the "
+        f"old site still runs. Allow {amount(copy.import_s)}, at {size_words(IMPORT_BYTES_PER_S)} a second."
+    )
 
 
 def _too_long(dump: Transfer) -> bool:
@@ -84,7 +106,7 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
             yield f"Allow {amount(1e9 / IMPORT_BYTES_PER_S)} for each GB that this application has in {name}."
     yield f"Export and download are assumed to add {FETCH_SHARE:.0%}, and checks and DNS {amount(SWITCH_S)}."
     if (
-        len(parts) > 1
+        parts.keys() == {DATABASE, UPLOADS}
         and (dump_s := parts[DATABASE].import_s)
         and parts[UPLOADS].import_s > max(SWITCH_S, dump_s / 4)
     ):

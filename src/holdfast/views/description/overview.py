@@ -74,7 +74,7 @@ def _inside(subject: Subject) -> Iterator[list[Card]]:
         stores.append(Card("Database", counted(min(map(offering.count, offering)), "live copy"), saved))
     if subject.folders:
         copies = min(len(layer.hosts) if layer else 1 for _, layer in subject.folders)
-        stores.append(Card("Uploads", counted(copies, "live copy"), saved))
+        stores.append(Card(subject.files.capitalize(), counted(copies, "live copy"), saved))
     elif subject.spec.of_kind("cache"):
         stores.append(Card("Cache", "speeds up pages", "may be lost"))
     yield stores

@@ -45,6 +45,13 @@ def situations(subject: Subject) -> Iterator[Situation]:
         )
     if subject.databases or subject.folders:
         yield _mistake(subject)
+    if subject.has_bucket:
+        yield Situation(
+            "Uploads in object storage are deleted or lost",
+            "The files are missing",
+            "Those files, unless you keep versions or a copy of the bucket",
+            "Somebody restores them from there; Holdfast has no backup of them",
+        )
     yield from _site(subject)
 
 
@@ -74,8 +81,17 @@ def _situation(subject: Subject, event: str, costs: Sequence[Cost]) -> Situation
     recovery = _repair(subject) if cost.noticed_s == LASTING else AUTOMATIC
     lost = lost_words(cost)
     if lost == "None" and subject.proposal and subject.proposal.answers.has_uploads and not subject.folders:
-        lost = "The uploads stored there"
-    return Situation(event, capital(noticed_words(cost)), lost, recovery)
+        lost = f"The {subject.files} stored there"
+    return Situation(event, capital(_noticed(subject, cost)), lost, recovery)
+
+
+def _noticed(subject: Subject, cost: Cost) -> str:
+    return _reworded(subject, noticed_words(cost))
+
+
+def _reworded(subject: Subject, words: str) -> str:
+    """Correct the failure model, which takes every shared folder for one of uploads."""
+    return words.replace("uploaded files", subject.files) if subject.has_bucket else words
 
 
 def _repair(subject: Subject) -> str:
@@ -88,10 +104,12 @@ def _repair(subject: Subject) -> str:
 def _mistake(subject: Subject) -> Situation:
     event, noticed = "Somebody deletes data by mistake", "The data is missing"
     if not subject.databases:
-        event, noticed = "Somebody deletes uploads by mistake", "The files are missing"
+        event, noticed = f"Somebody deletes {subject.files} by mistake", "The files are missing"
+    elif subject.has_bucket:
+        event = "Somebody deletes data in the cluster by mistake"
     if not subject.backup:
         return Situation(event, noticed, "All that was deleted", "None: there are no backups")
-    young = ", except uploads less than an hour old" if subject.folders else ""
+    young = f", except {subject.files} less than an hour old" if subject.folders else ""
     lost = f"None if noticed within {subject.backup.keep[:-1]} days{young}"
     return Situation(event, noticed, lost, "Somebody restores it from a backup")
 
@@ -120,7 +138,7 @@ def _site(subject: Subject) -> Iterator[Situation]:
 def _lost_with_a_site(subject: Subject) -> Iterator[str]:
     kinds = {
         "database": "the latest changes (usually the last seconds)",
-        "files": "uploads not yet copied",
+        "files": f"{subject.files} not yet copied",
         "cache": "whatever is in the cache, such as sessions",
     }
     return (words for kind, words in kinds.items() if subject.spec.of_kind(kind))
@@ -135,8 +153,9 @@ def total_loss(subject: Subject) -> Situation:
     if not (subject.databases or subject.folders):
         return Situation(event, noticed, "Whatever the application kept on disk", f"Somebody sets up {new}")
     if not subject.offsite:
-        return Situation(event, noticed, "Everything", "None: there is no off-site backup")
-    recent = {"the database's last minute": subject.databases, "the last hour of uploads": subject.folders}
+        lost = "Everything but the uploads in object storage" if subject.has_bucket else "Everything"
+        return Situation(event, noticed, lost, "None: there is no off-site backup")
+    recent = {"the database's last minute": subject.databases, f"the last hour of {subject.files}": subject.folders}
     lost = joined([words for words, there in recent.items() if there])
     if subject.spec.sites:
         lost += ", if the main site was in charge"
@@ -153,7 +172,7 @@ def failures(subject: Subject) -> Iterator[str]:
     apps = subject.spec.of_kind("app")
     own = {subject.main.serving(each.name) for each in apps} if apps[1:] else set()
     programs = grouped(
-        ("that application is unreachable until it is repaired" if name in own else noticed_words(cost), name)
+        ("that application is unreachable until it is repaired" if name in own else _noticed(subject, cost), name)
         for cost in subject.costs
         for name in cost.failure.components
     )
@@ -170,7 +189,7 @@ def _server_failures(subject: Subject) -> Iterator[str]:
     )
     costs = (*subject.servers, *subject.zones, *worse(subject.servers, subject.pairs))
     rows = (
-        (names, capital(noticed_words(Cost(Failure(names), dict(outages)))), " ".join(_reasons(outages)))
+        (names, capital(_noticed(subject, Cost(Failure(names), dict(outages)))), " ".join(_reasons(subject, outages)))
         for outages, names in alike(costs).items()
     )
     yield table(("Failed servers", "What visitors notice", "Why"), rows)
@@ -182,19 +201,23 @@ def _server_failures(subject: Subject) -> Iterator[str]:
     )
 
 
-def _reasons(outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
+def _reasons(subject: Subject, outages: Iterable[tuple[str, Outage]]) -> tuple[str, ...]:
     ordered = sorted((each for _, each in outages), key=lambda each: -each.impact)
-    return unique(f"{capital(each.what)}{each.lost and f'; {each.lost} may be lost'}." for each in ordered)
+    reasons = (f"{each.what}{each.lost and f'; {each.lost} may be lost'}." for each in ordered)
+    return unique(capital(_reworded(subject, each)) for each in reasons)
 
 
 def uploads_words(subject: Subject) -> Iterator[str]:
     """Yield where uploaded files live, and whether they are saved."""
+    if subject.has_bucket:
+        yield "Uploads are in object storage, and Holdfast does not back them up."
+    files = "Working files" if subject.has_bucket else "Uploaded files"
     saved = "are backed up every hour" if subject.backup else "are not backed up"
     folders = grouped((len(layer.hosts) if layer else 0, name) for name, layer in subject.folders)
     for copies, names in folders.items():
         where = f"are kept on {counted(copies, 'server')}" if copies else "stay on the server that received them"
-        yield f"Uploaded files (folder {joined(unique(names))}) {saved if subject.alone else f'{where} and {saved}'}."
-    if not subject.folders and subject.spec.of_kind("app"):
+        yield f"{files} (folder {joined(unique(names))}) {saved if subject.alone else f'{where} and {saved}'}."
+    if not (subject.folders or subject.has_bucket) and subject.spec.of_kind("app"):
         yield "There is no folder for uploads: files written to disk are neither shared nor backed up."
 
 
@@ -202,6 +225,7 @@ def backups(subject: Subject) -> Iterator[str]:
     """Yield the chapter on backups and the loss of everything."""
     if not (subject.backup or subject.databases or subject.folders):
         yield "There are no backups, and neither a database nor a folder for uploads that would need them."
+        yield from uploads_words(subject) if subject.has_bucket else ()
         return
     if not subject.backup:
         yield "There are no backups." + " Replicas are no substitute: they repeat every deletion." * (
@@ -234,7 +258,8 @@ def backups(subject: Subject) -> Iterator[str]:
         else ("the server is", "a new one at the same address")
     )
     if not subject.offsite:
-        yield f"**If {lost} lost, so is all data:** there is no off-site backup."
+        data = "all data outside the bucket" if subject.has_bucket else "all data"
+        yield f"**If {lost} lost, so is {data}:** there is no off-site backup."
         return
     key = "the recovery key" if subject.design.state_copies() else "the folder `.holdfast` beside it"
     yield (

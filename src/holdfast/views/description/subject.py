@@ -109,6 +109,16 @@ class Subject:
         )
 
     @property
+    def has_bucket(self) -> bool:
+        """Whether uploads are in object storage, where the cluster neither keeps them nor backs them up."""
+        return bool(self.proposal and self.proposal.load.bucket_gb)
+
+    @property
+    def files(self) -> str:
+        """What the folders hold."""
+        return "working files" if self.has_bucket else "uploads"
+
+    @property
     def alerts_somebody(self) -> bool:
         """Whether a person hears of a failure."""
         return any(MonitoringOptions.of(layer).alerts_somebody for layer in self.spec.layers.values())

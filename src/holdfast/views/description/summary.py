@@ -13,7 +13,7 @@ from holdfast.model.outage import LASTING
 from holdfast.moving.plan import Transfer, outage_s
 from holdfast.soak.record import read_record
 from holdfast.views.description.evidence import checks, evidence_words
-from holdfast.views.description.move import move_outage_words
+from holdfast.views.description.move import bucket_words, move_outage_words
 from holdfast.views.description.proposal import capacity_per_s, money, outage_length
 from holdfast.views.description.situations import lost_words, situations, uploads_words, worst
 from holdfast.views.description.subject import Subject
@@ -115,8 +115,11 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
     if len(subject.moves) == 1 and not proposal.refusals:
         yield from filter(None, (move_outage_words(subject.main, *each) for each in subject.moves.items()))
     elif (stored_gb := answers.data_gb + answers.uploads_gb * answers.on_disk) and not proposal.refusals:
+        data = "all but the uploads" if subject.has_bucket else "all data"
         total = amount(outage_s(Transfer(stored_gb * 1e9)))
-        yield f"Moving in takes each application offline once. Moving all data at once would take roughly {total}."
+        yield f"Moving in takes each application offline once. Moving {data} at once would take roughly {total}."
+    if subject.has_bucket and not proposal.refusals:
+        yield bucket_words(answers)
 
 
 def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:

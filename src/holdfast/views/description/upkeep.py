@@ -11,7 +11,9 @@ def calendar(subject: Subject) -> Iterator[tuple[str, str, str]]:
     """Yield when something is done, what, and by whom."""
     spec = subject.spec
     if subject.backup and subject.folders:
-        yield "Hourly", "Back up the uploads", CLUSTER
+        yield "Hourly", f"Back up the {subject.files}", CLUSTER
+    if subject.has_bucket:
+        yield "Daily", "Copy the bucket of uploads to another provider, with a job of your own", YOU
     if subject.backup and subject.databases:
         yield f"Daily at {subject.backup.schedule} UTC", "Back up the database", CLUSTER
         yield "Weekly", "Restore a backup beside the database and check it", CLUSTER
@@ -50,7 +52,9 @@ def symptoms(subject: Subject) -> Iterator[tuple[str, str]]:
         yield f"Somebody dropped a table{where}", f"{restore} --before-drop --table NAME"
         yield f"Somebody deleted rows{where}", f"{restore} --to MOMENT --beside opens an earlier copy"
     if subject.backup and subject.folders:
-        yield "Somebody deleted uploads", "holdfast restore --layer APPLICATION --to MOMENT --missing"
+        yield f"Somebody deleted {subject.files}", "holdfast restore --layer APPLICATION --to MOMENT --missing"
+    if subject.has_bucket:
+        yield "Somebody deleted uploads", "Restore earlier versions in the bucket, with its provider's tools"
     if spec.sites:
         main, standby = (each.name for each in spec.sites)
         yield "The main site is lost", f"Make sure that it is off, then: holdfast site switch {standby} --lost {main}"
