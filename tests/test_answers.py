@@ -94,6 +94,17 @@ UNDERSTOOD = {
     "staff: a volunteer": "part-time",
     "hosting: cloud": "rented",
     "loss: a few seconds": "seconds",
+    "staff: we have no IT staff": "nobody",
+    "hosting: we'd rent them": "rented",
+    "storage: on the server": "folders",
+    "loss: we can't lose orders": "none",
+    "loss: last night's backup is fine": "day",
+    "trust: they are different clients": "no",
+    "extras: order emails and a test site": "mail, staging",
+    "business: local newspaper": "site",
+    "peak: 5 times more than usual": "5 times",
+    "peak: twice as many as usual": "2 times",
+    "peak: the same all year": "the same",
 }
 UNUSED = {
     "software: WordPress and a Node API": "api",
@@ -115,6 +126,15 @@ UNUSED = {
     "{database: none, data: 5 GB}": "5 GB",
 }
 ASKED_BACK = {
+    "data_growth: about the same as traffic": "not clear",
+    "data_growth: twice as fast as traffic": "not clear",
+    "uploads_growth: the same": "not clear",
+    "uploads_growth: a little faster": "not clear",
+    "uploads_growth: 1 GB of photos a month": "not clear",
+    "uploads: 2 GB for each site": "not clear",
+    "growth: same as last year": "not clear",
+    "growth: shrinking 10 %": "not clear",
+    "budget: 50 EUR more than today": "not clear",
     "software: C#": "as older C# does",
     "software: a Minecraft server in Java": "choices",
     "software: Java on Windows": "choices",
@@ -137,8 +157,8 @@ ASKED_BACK = {
     "data: 600": "needs a unit",
     "data: 5 GB a month": "not clear",
     "outage: 60": "60 seconds, 60 minutes",
-    "outage: 99.9%": "`downtime`",
-    "outage: 1 minute a year": "`downtime`",
+    "outage: 99.9%": "not clear",
+    "outage: 1 minute a year": "not clear",
     "outage: 1h30": "not clear",
     "logs: 6m": "between",
     "traffic: 40,000 a month": "40,000 visits a month",
@@ -251,3 +271,9 @@ def test_a_wrong_price_is_told_with_its_place(old: str, new: str, words: str) ->
 def test_a_queue_or_a_cache_counts_wherever_it_is_named() -> None:
     answers = understood({"software": "Rails with Sidekiq", "database": "Postgres and Redis"})
     assert (in_words(answers, "extras"), answers.unused) == ("mail, queue, cache", ())
+
+
+def test_traffic_at_the_peak_gets_no_assumed_peak_on_top() -> None:
+    given = {"traffic": "80 req/s at peak"}
+    assert (understood(given).peak, understood(given).unused) == (1, ())
+    assert [understood(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [2, 3]

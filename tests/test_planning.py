@@ -148,6 +148,7 @@ def test_any_answers_give_a_sound_file_or_remedies_that_work(desk: Desk, seed: i
         "logs": "1d 10y",
     }
     given = [f"-a{key}={dice.choice(each.split())}" for key, each in offered.items() if dice.random() < 0.5]
+    given.append("-atraffic=1000 visits a day")
     code, printed, said = desk.holdfast("init", f"-asoftware={','.join(dice.sample(kinds, 1 + seed % 3))}", *given)
     assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else "`-a " in printed, (given, said, printed)
     follow_remedies(desk, printed)
@@ -351,11 +352,8 @@ def test_existing_servers_are_judged_by_their_size(desk: Desk, size: str, words:
 def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
     printed = desk.holdfast("init", f"-asoftware=PHP,{','.join(LAYOUTS)}", "-adatabase=PostGIS", "-adata=300GB")[1]
     options = {name: layer.options.model_dump() for name, layer in load(FILE).layers.items()}
-    assert [options[it]["files"] for it in ("php", "moodle", "nextcloud")] == [
-        ("uploads",),
-        ("moodledata",),
-        ("data",),
-    ]
+    folders = [options[it]["files"] for it in ("php", "moodle", "nextcloud")]
+    assert folders == [("uploads",), ("moodledata",), ("data",)]
     assert options["database"]["extensions"] == ("postgis",)
     assert all(each in printed for each in ("Cron jobs are required", "are guesses", "rent OpenSearch"))
     assert ("64 GB of memory" in printed, "shared_buffers: 16384MB" in FILE.read_text()) == (True, True)
@@ -367,3 +365,34 @@ def test_many_sites_draw_few_findings(desk: Desk) -> None:
     desk.holdfast("init", "-asoftware=5 WordPress, static")
     printed = desk.holdfast("check")[1]
     assert (printed.count("sends mail"), "sessions" in printed, "5 applications share" in printed) == (1, False, True)
+
+
+@pytest.mark.slow
+def test_a_remedy_within_the_budget_comes_first_even_if_it_takes_two_changes(desk: Desk) -> None:
+    shop = "software=WooCommerce", "business=shop", "traffic=5000 visits a day", "peak=10x", "budget=£150"
+    printed = desk.holdfast("init", *(f"-a{each}" for each in shop), "-adowntime=a few hours")[1]
+    first, *_, last = (re.findall(r"(\w+)=", each) for each in re.findall("`(-a .+?)`", printed))
+    assert (first, last[-1]) == (["downtime", "peak"], "budget")
+    assert '"a few hours" as 3 hours a year' in printed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", ["-astaff=nobody", "-asoftware=Ghost,Matomo -atraffic=5rps -auploads=120GB"])
+def test_a_remedy_has_no_price_while_its_sizes_are_unknown(desk: Desk, words: str) -> None:
+    printed = desk.holdfast("init", *words.split())[1]
+    assert ("`--ask -a " in printed, "That gives" in printed) == (True, False)
+
+
+@pytest.mark.slow
+def test_a_static_site_beside_an_application_gets_no_folder_for_uploads(desk: Desk) -> None:
+    desk.holdfast("init", "-asoftware=Rails,static")
+    assert (re.findall(r"files: \[(.+)\]", FILE.read_text()), desk.holdfast("check")[0]) == (["uploads"], Exit.OK)
+
+
+@pytest.mark.slow
+def test_only_the_servers_that_keep_backups_get_new_disks_for_them() -> None:
+    # Each server stores about 1,290 GB, and two of them 750 GB of backups more.
+    given = {"hosting": "own", "existing": "3 with 16 cores, 64 GB, 2 TB", "data": "500 GB", "data_growth": "none"}
+    found = propose(understood(given), PRICES, "own")[0].cluster
+    assert found
+    assert dict(found.costs)["disks"] == pytest.approx(2 * found.sizes[0].disk_gb * PRICES.own_disk_gb, abs=1)

@@ -1,5 +1,6 @@
 """A proposal on the terminal: the load, the alternatives side by side, and last the verdict."""
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from math import isinf
@@ -16,6 +17,9 @@ from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.text import capital, counted, joined, unique
 
 CONDITION = "only if "
+FREE_TEXT = ("software", "name", "notes")
+# Quantities that name no single number.
+VAGUE = r"(?i)\b(few|several|couple|little|not much|slow|hardly)|[0-9] ?(-|–|to|or) ?[0-9]"
 
 
 def proposal_lines(found: Proposal) -> Page:
@@ -62,6 +66,10 @@ def other_way(found: Proposal) -> str:
 def _remedy_words(found: Proposal, remedy: Remedy) -> str:
     """Return a remedy with its result, and the options of `holdfast init` that follow it."""
     options = (word for key, text in remedy.change.answers.items() for word in ("-a", f"{key}={text}"))
+    if not found.cluster and ("traffic" not in found.answers.given or "software" in remedy.change.answers):
+        # The sizes are still unknown, or include applications that stay out.
+        command = shlex.join(("--ask", *options))
+        return f"{capital(remedy.change.words)}. For a price, give the traffic and sizes to plan for: `{command}`"
     result = f"a {remedy.cluster.name}, for about {found.prices.money(remedy.cluster.monthly)} a month"
     return f"{capital(remedy.change.words)}. That gives {result}: `{shlex.join(options)}`"
 
@@ -72,9 +80,12 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     if have:
         yield f"You have {counted(have, 'server')}{f', and need {need - have} more' * (need > have)}."
         yield from _existing(found.answers, cluster)
+        if have > need and "disks" in costs:
+            yield f"The plan uses only {need}, so see whether the spare disks fit before you buy any."
     if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and found.answers.hosting is Hosting.OWN:
         total = found.prices.money(60 * monthly)
-        yield f"The new hardware and its power cost about {total} over five years, most of it at once."
+        at_once = ", most of it at once" * ("servers" in costs)
+        yield f"The new hardware and its power cost about {total} over five years{at_once}."
 
 
 def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
@@ -84,8 +95,13 @@ def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
             yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
         elif not has.runs(need):
             yield f"With {has}, yours are too small: it takes {need}. New ones are in the price; an upgrade may do."
-        elif has.disk_gb < need.disk_gb:
-            yield f"Your disks are too small: {has.disk_gb:,g} GB of {need.disk_gb:,g}. New ones are in the price."
+        elif has.disk_gb < need.disk_gb and "disks" in dict(cluster.costs):
+            guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
+            yield (
+                f"Your disks are too small for the next {12 * answers.hosting.disk_years} months"
+                f"{', at an assumed growth' * guessed}: the fullest server needs {need.disk_gb:,g} GB and has "
+                f"{has.disk_gb:,g}. New ones are in the price. If today's data fits, you can buy them later."
+            )
         else:
             yield f"Your hardware is large enough: it takes {need}."
 
@@ -96,7 +112,7 @@ def conditions(found: Proposal) -> Iterator[str]:
     if any(each.name == "Magento" for each in found.answers.apps):
         needed.append(f"{CONDITION}you rent OpenSearch, which Magento requires")
     if needed:
-        yield f"This plan holds {joined(needed)}. That is not in the price."
+        yield f"This plan holds {joined(needed)}. Any cost of that comes on top."
     if found.load.bucket_gb:
         yield (
             "Uploads are in object storage, which your software must support. The price includes "
@@ -109,8 +125,8 @@ def open_points(found: Proposal, assumed: bool = True) -> list[str]:
     """Return what was not used, what was interpreted, and what was ``assumed`` for lack of an answer."""
     answers = found.answers
     unused = (f'"{words}" ({key})' for key, words in answers.unused if not words.startswith(CONDITION))
-    read = {key: in_words(answers, key) for key in answers.given if QUESTIONS[key].menu and key != "software"}
-    said = {key: answers.given[key].partition(" (")[0] for key in read}
+    said = {key: text.partition(" (")[0] for key, text in answers.given.items() if key not in FREE_TEXT}
+    read = {key: in_words(answers, key) for key in said if QUESTIONS[key].menu or re.search(VAGUE, said[key])}
     points = {
         "Not used, so check whether it changes the plan": unused,
         "Interpreted, so confirm or correct": (
@@ -148,7 +164,7 @@ def _needs(found: Proposal) -> Iterator[Line]:
     result = f"{rounded(found.load.planned_per_s)} requests a second"
     yield say((f"For {found.answers}", "bold"))
     yield say(f"Load: {traffic} {steps} = {result}.", indent=2, hang=2)
-    keys = (key for key in found.answers.given if key not in ("software", "name", "notes"))
+    keys = (key for key in found.answers.given if key not in FREE_TEXT)
     if read := "; ".join(f"{key}: {in_words(found.answers, key)}" for key in keys):
         yield say(f"Understood: {read}.", indent=2, hang=2)
 
@@ -199,9 +215,9 @@ def _bill(found: Proposal, cluster: Alternative) -> Iterator[Line]:
 
 
 def _refusals(found: Proposal) -> Iterator[Line]:
-    first = "No plan fits these answers," if found.cluster else "Holdfast does not fit you,"
+    first = "No plan fits these answers, because" if found.cluster else "Holdfast does not fit you, because"
     for index, each in enumerate(found.refusals):
-        yield say((f"{'And' if index else first} because {each.because}.", "bold"))
+        yield say((f"{'Also,' if index else first} {each.because}.", "bold"))
         if each.instead:
             yield say(each.instead, indent=2)
     if found.cluster:

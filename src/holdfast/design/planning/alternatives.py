@@ -16,7 +16,7 @@ from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Server
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
 from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
+from holdfast.design.planning.size import DISK_FULL, LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import repositories
@@ -171,7 +171,8 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
     every, has, load = [each for each in sizes for _ in range(each.count)], answers.existing_size, load_of(answers)
     kept, new = every[: answers.existing], every[answers.existing :]
     new += [each for each in kept if has and not has.runs(each.need)]
-    disks = new + [each for each in kept if has and has.runs(each.need) and has.disk_gb < each.need.disk_gb]
+    filled = zip(kept, (gb for each in sizes for gb in each.filled_gb), strict=False)
+    disks = new + [each for each, gb in filled if has and has.runs(each.need) and gb > has.disk_gb * DISK_FULL]
     entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
     outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     items = {

@@ -19,7 +19,7 @@ class Business(Choice):
         "the public buys or books: online shop, shopping, webshop, store, e-commerce, tickets, booking, hotel",
     )
     WHOLESALE = "wholesale", "regular customers log in and order: B2B shop"
-    SITE = "site", "people read a few pages: website, blog, news, magazine, library, university, school website"
+    SITE = "site", "people read: website, blog, news, newspaper, magazine, library, university, school website"
     ASSOCIATION = "association", "a site for members: club, charity"
     SERVICE = "service", "people log in and work, learn or play: web application, SaaS, API, e-learning, school, tool"
     RECORDS = "records", "staff work all day with confidential data: clinic, hospital, law firm, notary"
@@ -31,9 +31,9 @@ class Extra(Choice):
 
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
-    MAIL = "mail", "sending mail: email, e-mail, SMTP"
+    MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form"
     CRON = "cron", ": scheduled jobs"
-    STAGING = "staging", "a copy on which to try updates"
+    STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
     NONE = "none", ": no, nothing"
 
@@ -41,17 +41,17 @@ class Extra(Choice):
 class Loss(Choice):
     """How much confirmed data the death of a server may cost, from most to least."""
 
-    DAY = "day", "all since last night's backup: yesterday"
+    DAY = "day", "up to a day's changes: yesterday, last night's backup, nightly backup, daily backup"
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
     SECONDS = "seconds", "the very last changes"
-    NONE = "none", ": nothing, zero, no loss, no data loss, can't lose any, can't lose anything"
+    NONE = "none", ": nothing, zero, no loss, no data loss, can't lose any, can't lose anything, can't lose orders"
     NEVER = "never", "like none, and saving stops while there is no second copy"
 
 
 class Staff(Choice):
     """Who looks after the servers."""
 
-    NOBODY = "nobody", "nobody here can run a Linux server: no one, none, none of us"
+    NOBODY = "nobody", "nobody here can run a Linux server: no one, none, none of us, no IT, no IT staff, no IT team"
     PART_TIME = (
         "part-time",
         "somebody who knows Linux, but is not there every day: volunteer, freelancer, friend, student",
@@ -69,7 +69,10 @@ class Hosting(Choice):
 
     HETZNER = "Hetzner", ": Hetzner Cloud"
     DIGITALOCEAN = "DigitalOcean", ": Digital Ocean"
-    RENTED = "rented", "with a private network and a load balancer: provider, cloud, OVH, Scaleway, Linode, IONOS"
+    RENTED = (
+        "rented",
+        "with a private network and a load balancer: rent, provider, cloud, OVH, Scaleway, Linode, IONOS",
+    )
     VPS = "VPS", "any rented servers that have public addresses only: dedicated"
     HYPERSCALER = "hyperscaler", "Amazon, Microsoft or Google: AWS, Azure, Google Cloud, GCP"
     OWN = "own", "your hardware: donated, on premises, on-prem, in-house, server room, colocation, Proxmox, VMware"
@@ -89,7 +92,7 @@ class Hosting(Choice):
 class Storage(Choice):
     """Where uploads are kept."""
 
-    FOLDERS = "folders", "on the cluster's disks: disk, local, servers"
+    FOLDERS = "folders", "on the cluster's disks: disk, local, server"
     BUCKET = "object storage", "rented, if the application supports it: S3, bucket"
 
 

@@ -15,7 +15,7 @@ _NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), (
 _NARROWS |= {"site": ("records",), "old PHP": ("PHP",), "container": ("Python", "Node.js", "Rails", "Java", "binary")}
 _NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "VPS", "hyperscaler"), ("rented",)) | {"standby": ("backups",)}
 _NARROWS |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
-_FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|(web ?)?sites?|apps?|servers?)\b|\W)*"
+_FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(web ?)?sites?|apps?|servers?)\b|\W)*"
 
 
 class Choice(StrEnum):

@@ -14,7 +14,9 @@ from holdfast.model.fields import WordError, shown
 MOST_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.
 LIKELY_PEAK = 50
-_MORE = r"\b[0-9]|[%$€£]|^(an?|in an?|per|each|every|less|and a|daily|weekly|monthly|yearly|annually)\b"
+_PERIOD = r"^(in )?an?\b|(/ ?|\ban? )(hour|day|week|month|year)|\b(per|each|every|(dai|week|month|year|annual)ly)\b"
+_COMPARISON = r"\b(as|than|like|same|more|less|fewer|faster|slower|twice|half|minus|down|drop|declin|shrink)"
+_MEANINGFUL = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\b|{units.NEGATION}"
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
 _PEOPLE += "students|pupils|players|patients)"
 _COUNTED = {
@@ -31,17 +33,17 @@ _CURRENCIES |= {code.lower(): code for code in ("EUR", "USD", "GBP", "CHF")}
 def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
     """Return the quantity in a text, and the words around it. Of a range, the upper end counts.
 
-    Words that could change its meaning are never left over: a number, a unit, a period, a negation.
+    Words that could change its meaning are never left over: a number, a unit, a period, a comparison, a negation.
     """
     text = re.sub(rf"{NUMBER}(?: ?[-–] ?| to | or )(?=[0-9])", "", text, count=1)
     # A head count says less than the rate that follows it.
     lead = re.match(rf"(?:{NUMBER} {_PEOPLE}[,;] )?([a-z ,:]+ )?(?=[$€£]?[0-9])", text)
-    for before in ("", lead[0]) if lead and not re.search(f"{_MORE}|{units.NEGATION}", lead[1] or "") else ("",):
+    for before in ("", lead[0]) if lead and not re.search(_MEANINGFUL, lead[1] or "") else ("",):
         words = text.removeprefix(before).split()
         for end in range(len(words), 0, -1):
             head, rest = " ".join(words[:end]).rstrip(",;"), " ".join(words[end:])
-            bare = re.fullmatch(f"{NUMBER}|no", head) and read is not servers
-            if not (rest and (bare or re.search(f"{_MORE}|{units.NEGATION}", rest))):
+            bare = re.fullmatch(f"{NUMBER}|no|(the )?same", head) and read is not servers
+            if not (rest and (bare or re.search(_MEANINGFUL, rest))):
                 with suppress(WordError):
                     return read(head), (before + rest).strip(" ,;:")
     return read(text), ""
@@ -101,17 +103,11 @@ class Multiple(float):
 def yearly_gb(text: str) -> float:
     """Read an amount of data in a period, by default a year; return that of a year, or a `Multiple`."""
     what, period_s = per(text)
-    if not re.fullmatch(NUMBER, what):
+    # "The same" may mean no growth, or that of the previous answer.
+    if not re.fullmatch(f"{NUMBER}|.*same.*", what):
         with suppress(WordError):
             return Multiple(growth(text))
     return data_gb(what) * (YEAR_S / (period_s or YEAR_S))
-
-
-def outage_s(text: str) -> float:
-    """Read the length of one outage."""
-    if "%" in text or per(text)[1]:
-        raise WordError(f"{shown(text)} is a goal for all outages together", "that is the answer to `downtime`")
-    return time_s(text)
 
 
 def downtime_s(text: str) -> float:

@@ -31,6 +31,7 @@ class Size:
     """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
 
     ``capacity_per_s``: the requests that they serve with as many servers dead as may be. ``reasons``: (what, why).
+    ``filled_gb``: what each of them stores, the fullest first. Not all keep backups or logs.
     """
 
     count: int
@@ -40,6 +41,7 @@ class Size:
     capacity_per_s: float
     reasons: tuple[tuple[str, str], ...]
     need: Hardware
+    filled_gb: tuple[float, ...] = ()
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
@@ -85,6 +87,9 @@ class Change:
 
     words: str
     answers: Mapping[str, str]
+
+    def __add__(self, other: "Change") -> "Change":
+        return Change(f"{self.words}; {other.words}", {**self.answers, **other.answers})
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,27 +90,28 @@ def _judged(answers: Answers, prices: Prices, design: Design) -> Proposal:
 
 
 def _with_remedies(plan: Planner, answers: Answers) -> Proposal:
-    """Return a proposal with those changes that, when planned, end its refusal or save much."""
+    """Return a proposal with those changes that, when planned, end its refusal or save much; affordable first."""
     found = plan(answers)
     key, changes = next(((each.key, each.changes) for each in found.refusals), ("", tuple(verdict.savings(found))))
-    remedies = list(filter(None, (_followed(plan, answers, each, key) for each in changes)))
+    tried = {frozenset(it.change.answers.items()): it for way in changes for it in _followed(plan, answers, way, key)}
+    remedies = [it for asked, it in tried.items() if not any(less < asked for less in tried)]
     if found.cluster and key in ("", "budget"):
         most = WORTH_IT * found.cluster.monthly
         enough = [it for it in remedies if key and (it.change in changes or key not in it.change.answers)]
         remedies = [it for it in remedies if it in enough or it.cluster.monthly < most]
-    return replace(found, remedies=tuple(remedies))
+    return replace(found, remedies=tuple(sorted(remedies, key=lambda it: "budget" in it.change.answers)))
 
 
-def _followed(plan: Planner, answers: Answers, change: Change, cures: str) -> Remedy | None:
-    """Plan with a change, and add what each further refusal asks for; None if the refusal ``cures`` comes back."""
+def _followed(plan: Planner, answers: Answers, change: Change, cures: str, last: bool = False) -> Iterator[Remedy]:
+    """Plan with a change and, unless it is the ``last``, add what further refusals ask for. It must end ``cures``."""
     with suppress(UsageError, WordError):
         found = plan(understood({**answers.given, **change.answers}))
-        if not found.refusals:
-            return Remedy(change, found.cluster) if found.cluster else None
+        missed = [each.key for each in found.refusals]
+        if found.cluster and not missed:
+            yield Remedy(change, found.cluster)
         # A saving helps even if the budget must still rise.
-        helped = cures == "budget" or all(each.key != cures for each in found.refusals)
-        for more in found.refusals[0].changes[:1] if helped else ():
-            if more.answers.keys().isdisjoint(change.answers):
-                both = Change(f"{change.words}; {more.words}", {**change.answers, **more.answers})
-                return _followed(plan, answers, both, cures)
-    return None
+        elif not last and (cures == "budget" or cures not in missed):
+            savings = tuple(verdict.savings(found)) if missed == ["budget"] else ()
+            for more in (*savings, *found.refusals[0].changes[:1]):
+                if more.answers.keys().isdisjoint(change.answers):
+                    yield from _followed(plan, answers, change + more, cures, last=more in savings)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.design.planning import parsers
+from holdfast.design.planning import parsers, units
 from holdfast.design.planning.answers import Business, Extra, Hosting, Loss, SecondPlace, Staff, Storage
 from holdfast.design.planning.choices import Menu
 from holdfast.design.planning.software import DATABASES, SOFTWARE
@@ -25,7 +25,7 @@ class Question:
     menu: Menu = field(default_factory=dict)
 
 
-_TRUST = {"yes": "they have one owner, or all owners accept that", "no": "they must be isolated from each other"}
+_TRUST = {"yes": "all owners accept that: same owner, all ours", "no": "they must be isolated: different clients"}
 _TRAFFIC = "40,000 visits a month; 200 orders a day; 50 requests a second; 300 users at once"
 _PEAK = "10 times; the same; 3,000 orders a day; 800 orders in 10 minutes; 500 users at once"
 _MACHINES = "2; 3 with 8 cores, 32 GB, 2 TB"
@@ -48,7 +48,7 @@ QUESTIONS = {
     "uploads_growth": Question("How fast do uploads grow?", "", "5 GB a year; none", parsers.yearly_gb, "_gb"),
     "storage": Question("Where will uploads be kept?", menu=Storage.menu()),
     "servers": Question("How many servers do you want at the main site?", "any", "1; 3; 5", parsers.servers),
-    "outage": Question("When a server dies, how long may you be down?", "", "30 s; 1 day", parsers.outage_s, "_s"),
+    "outage": Question("When a server dies, how long may you be down?", "", "30 s; 1 day", units.time_s, "_s"),
     "downtime": Question("How much downtime may a year have?", "no goal", "8 h; 99.9 %", parsers.downtime_s, "_s"),
     "loss": Question("When a server dies, how much saved data may be lost?", menu=Loss.menu()),
     "second_place": Question("In case of a fire, what do you want elsewhere?", "backups", menu=SecondPlace.menu()),

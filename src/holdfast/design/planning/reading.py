@@ -23,6 +23,7 @@ _SMALL = "(very )?(tiny|small|little|low)|not much"
 # People name these with their software or their database.
 _IMPLIED = {each: each.description for each in (Extra.QUEUE, Extra.CACHE)}
 _LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
+_AT_PEAK = r"\b(at|during|in|on) (the |our )?(peak|busiest)\b"
 _REMARK = r"\(([^()]*)\)"
 
 
@@ -81,6 +82,8 @@ def understood(given: Mapping[str, str]) -> Answers:
     unused: list[tuple[str, str]] = []
     for key, question in QUESTIONS.items():
         text = given.get(key, question.usual)
+        if key == "peak" and not text and re.search(_AT_PEAK, given.get("traffic", "").lower()):
+            text, unused = "the same", [each for each in unused if not re.match(_AT_PEAK, each[1])]
         found[key + question.unit], rests = _read(key, text) if text else (_assumed(key, found), [])
         unused += [(key, each) for each in rests if each.strip()]
         if isinstance(times := found[key + question.unit], Multiple):

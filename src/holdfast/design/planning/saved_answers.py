@@ -2,11 +2,8 @@
 
 import json
 import re
-from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from textwrap import wrap
-from typing import TypeVar
 
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
@@ -18,8 +15,6 @@ from holdfast.design.planning.reading import checked, in_words, understood
 from holdfast.model.errors import UsageError
 from holdfast.model.fields import WordError
 
-T = TypeVar("T")
-
 ANSWERS_FILE, PRICES_FILE = "answers.yaml", "prices.yaml"
 
 
@@ -27,7 +22,7 @@ def load_answers(file: Path, named: Path | None = None) -> Answers | None:
     """Return the answers in ``named``, else those beside a cluster file, else None. Raises KnownError."""
     path = named or file.parent / ANSWERS_FILE
     if path == STDIN or path.exists():
-        return _read(path, read_answers)
+        return read_answers(cluster_text(path), str(path))
     if named:
         raise UsageError(f"{named}: no such file")
     return None
@@ -36,7 +31,7 @@ def load_answers(file: Path, named: Path | None = None) -> Answers | None:
 def load_prices(file: Path) -> Prices:
     """Return the prices beside a cluster file, else the usual ones. Raises SpecError."""
     path = file.parent / PRICES_FILE
-    return _read(path, read_prices) if path.exists() else read_prices()
+    return read_prices(cluster_text(path), str(path)) if path.exists() else read_prices()
 
 
 def read_answers(text: str, file: str) -> Answers:
@@ -80,11 +75,3 @@ def answers_text(answers: Answers) -> str:
         )
         lines.append(f"{key}: {written if text else f' # assumed: {in_words(answers, key)}'}")
     return "\n".join((*lines, ""))
-
-
-def _read(path: Path, reader: Callable[[str, str], T]) -> T:
-    try:
-        return reader(cluster_text(path), str(path))
-    except SpecError as error:
-        problems = (replace(it, message=it.message.replace("cluster file", "YAML file")) for it in error.problems)
-        raise SpecError(problems) from None

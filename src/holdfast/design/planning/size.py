@@ -132,27 +132,26 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             "a staging copy": app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
             "the database's cache": database * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
-        disk = max((_disk(answers, load, each, has_database) for each in alike), key=lambda each: sum(each.values()))
+        disks = sorted((_disk(answers, load, it, has_database) for it in alike), key=lambda it: -sum(it.values()))
+        disk, filled_gb = disks[0], tuple(sum(each.values()) for each in disks)
         least = busy + AT_REST
         able = [it for it in prices.servers if it.processors >= least and it.memory_gb >= sum(memory.values())]
-        if not able or sum(disk.values()) > LARGEST_DISK_GB * DISK_FULL:
+        if not able or filled_gb[0] > LARGEST_DISK_GB * DISK_FULL:
             return ()
         server = min(able, key=lambda each: each.price)
         down = f", with {dead} of the servers down" * bool(dead)
+        fullest = "the fullest server needs" if alike[1:] else "up to"
         reasons = (
             ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
             ("memory", _shares(memory)),
-            (
-                "disk",
-                f"in {12 * answers.hosting.disk_years} months, up to {_shares(disk)}; a fifth stays free",
-            ),
+            ("disk", f"in {12 * answers.hosting.disk_years} months, {fullest} {_shares(disk)}; a fifth stays free"),
         )
-        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()) / DISK_FULL, 20))
+        disk_gb = max(LEAST_DISK_GB, _up(filled_gb[0] / DISK_FULL, 20))
         need, has = Hardware(ceil(least), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if has and has.runs(need) and answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY:
             server = server.model_copy(update={"processors": int(has.processors), "memory_gb": int(has.memory_gb)})
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
-        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need))
+        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, filled_gb))
     return tuple(found)
 
 
@@ -171,7 +170,7 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
     uses = (
         ("database", "the database with room to work", WORKING * load.data_gb),
         ("database", "a restore test", load.data_gb),
-        ("files", "uploads", load.uploads_gb),
+        ("files", "working files" if load.bucket_gb else "uploads", load.uploads_gb),
         ("backup", "backups", backups_gb(load, has_database)),
         ("app", "releases", answers.app_count - 1),
         ("app", "a staging copy", staged * (load.data_gb + load.uploads_gb)),

@@ -85,7 +85,7 @@ CONTAINER = Software("container", sample="container", advice=_IMAGE)
 SOFTWARE = {
     WORDPRESS: "",
     WOOCOMMERCE: ": WordPress with WooCommerce",
-    PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki",
+    PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo",
     Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
     Software("Python"): ": Django, Flask, FastAPI",
@@ -109,12 +109,12 @@ SOFTWARE = {
     ): ": game server, Minecraft, mail server, file server, telephony, MQTT",
     Software(
         "hosted",
-        unfit="a hosted service runs on its maker's servers, and cannot be moved to yours",
+        unfit="a hosted service ({}) runs on its maker's servers, and cannot be moved to yours",
         advice="You need no servers for it. Export your data regularly, and keep the domain in your own name.",
     ): "a service that you subscribe to: Shopify, Wix, Squarespace, WordPress.com",
     Software(
         "appliance",
-        unfit="your software runs as a single instance, or brings its own database and services",
+        unfit="your software ({}) runs as a single instance, or brings its own database and services",
         advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
     ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins",
 }

@@ -111,15 +111,16 @@ def per(text: str) -> tuple[str, float]:
 
 def factor(text: str) -> float:
     """Return how many times as much: 3, x10, twice, 20 % more."""
+    text = re.sub("(?: as (?:many|much)|(?<=times) more)?(?: (?:as|than) (?:usual|normal|now)| all year)?$", "", text)
     for words, value in _FACTORS.items():
-        if re.fullmatch(f"({words})( as (many|much))?", text):
+        if re.fullmatch(words, text):
             return value
     if found := re.fullmatch(rf"(\+)?({_DIGITS}) ?(?:%|percent)( more)?", text):
         share = number(found[2]) / 100
         if share > 1 and not (found[1] or found[3]):
             raise WordError(f"{text} can be read in two ways", f"write {share:g} times or {text} more")
         return 1 + share
-    if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?(?: as (?:many|much))?", text):
+    if found := re.fullmatch(rf"[x×]? ?({_DIGITS}) ?(?:[x×]|times)?", text):
         return number(found[1])
     raise unclear(text)
 

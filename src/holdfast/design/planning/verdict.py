@@ -67,7 +67,8 @@ def _unsupported(answers: Answers) -> Iterator[Refusal]:
     if "database" in answers.given:
         only["database"] = ", ".join(str(each.database) for each in rest)
     for kind in dict.fromkeys(each.software for each in answers.apps if each.software.unfit):
-        yield Refusal("software", kind.unfit, kind.advice, (Change("plan for the rest only", only),) * bool(rest))
+        why = kind.unfit.format(" and ".join(each.name for each in answers.apps if each.software is kind))
+        yield Refusal("software", why, kind.advice, (Change("plan for the rest only", only),) * bool(rest))
     if answers.app_count > MOST_APPS:
         why = f"it plans at most {MOST_APPS} applications for one cluster"
         yield Refusal("software", why, "Divide them into groups, and plan each group in a folder of its own.")
