@@ -189,6 +189,9 @@ def test_ctrl_c_is_one_sentence(desk: Desk) -> None:
     )
     while not any(each.startswith("socket:") for each in opened(watching.pid)):
         time.sleep(0.05)
+    # The first socket is asyncio's own, and its loop is half made until the process sleeps.
+    while "(running)" in Path(f"/proc/{watching.pid}/status").read_text():
+        time.sleep(0.05)
     watching.send_signal(signal.SIGINT)
     _, said = watching.communicate(timeout=30)
     assert (watching.returncode, said) == (Exit.INTERRUPTED, "interrupted; nothing was changed\n")
