@@ -17,6 +17,7 @@ from holdfast.design.layer_conflicts import unreachable_layers
 from holdfast.model.backup import StateCopy
 from holdfast.model.component import Binding, Context, Declaration, Flow, Neighbour
 from holdfast.model.contract import Component
+from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.parts import (
     LAB_KEY,
@@ -183,6 +184,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
     bindings = bind.bindings(spec, instances, declarations)
     flows = bind.flows(spec, declarations, bindings)
     rules = {host.name: outgoing(spec, host.name, declarations, bindings) for host in spec.hosts}
+    by_client = grouped((each.client, each) for each in bindings)
+    accounts = grouped((each.server, each.need.account) for each in bindings if each.need.account)
     contexts = {
         member: Context(
             spec=own,
@@ -190,8 +193,8 @@ def make_design(spec: Spec, components: Mapping[str, Component] | None = None) -
             member=member,
             layer=placed[member.component].layer,
             peers=tuple(map(spec.host, placed[member.component].hosts)),
-            bindings=tuple(each for each in bindings if each.client == member),
-            accounts=tuple(sorted({each.need.account for each in bindings if each.server == member} - {""})),
+            bindings=tuple(by_client.get(member, ())),
+            accounts=tuple(sorted(set(accounts.get(member, ())))),
             flows=tuple(flow for flow in flows if flow.target == member.host),
             outgoing=rules[member.host],
             identities=bind.identities(declarations, member.host),

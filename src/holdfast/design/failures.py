@@ -96,10 +96,10 @@ def cost_of(design: Design, failure: Failure) -> Cost:
         component, members = design.components[name], design.of(name)
         here = frozenset(member.host for member in members)
         left = here - failure.hosts if name not in failure.components else frozenset[str]()
-        if left == here and missing.isdisjoint(_needs(design, name)):
+        lacking = _needs(design, name) & missing if missing else frozenset[str]()
+        if left == here and not lacking:
             continue
-        loss = Loss(left, frozenset(missing & _needs(design, name)))
-        outage = component.rules.outage(design.contexts[members[0]], loss)
+        outage = component.rules.outage(design.contexts[members[0]], Loss(left, lacking))
         if outage.lasts:
             missing |= {offer.kind for member in members for offer in design.declarations[member].offers}
         if component.vital and not component.system and outage != NONE:
