@@ -304,6 +304,13 @@ def test_every_verb_is_loaded_by_its_name_and_has_examples() -> None:
         assert all("holdfast" in each for each in verb.examples), words
 
 
+@pytest.mark.parametrize("verb", ["apply", "release"])
+def test_the_help_shows_flags_without_a_value(desk: Desk, verb: str) -> None:
+    printed = desk.holdfast(verb, "--help")[1]
+    assert "--yes" in printed
+    assert "<bool>" not in printed
+
+
 def test_the_list_of_verbs_loads_none_of_them() -> None:
     """Imports take longer than all else that such a command does."""
     loaded = "import sys, holdfast.cli.version; print([each for each in sys.modules if each.startswith('holdfast')])"

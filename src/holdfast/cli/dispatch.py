@@ -20,6 +20,19 @@ from holdfast.model.errors import KnownError, StoppedError
 PACKAGE = "holdfast.cli"
 
 
+def _with_bare_flags(params: list[Any]) -> list[Any]:
+    """Keep Typer from printing `--yes <bool>`, as if a flag took a value."""
+    for each in params:
+        if getattr(each, "is_flag", False):
+            each.metavar = ""
+    return params
+
+
+class _Verb(TyperCommand):
+    def get_params(self, ctx: Any) -> list[Any]:
+        return _with_bare_flags(super().get_params(ctx))
+
+
 class VerbGroup(TyperGroup):
     """The verbs that begin with some words: listed from `VERBS`, loaded when one is called."""
 
@@ -51,6 +64,10 @@ class VerbGroup(TyperGroup):
             raise
         except (KnownError, OSError) as error:
             raise end(error, ctx) from None
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Return the options as the help shows them."""
+        return _with_bare_flags(super().get_params(ctx))
 
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names in the order of `VERBS`."""
@@ -100,5 +117,6 @@ def _function_command(words: str) -> Any:
     module = import_module(f"{PACKAGE}.{_python_name(words.partition(' ')[0])}")
     alone = typer.Typer(add_completion=False)
     epilog = "\n".join(["Examples:", *(f"  {each}" for each in VERBS[words].examples)])
-    alone.command(words.rpartition(" ")[2], epilog=epilog)(getattr(module, _python_name(words.replace(" ", "_"))))
+    function = getattr(module, _python_name(words.replace(" ", "_")))
+    alone.command(words.rpartition(" ")[2], cls=_Verb, epilog=epilog)(function)
     return typer.main.get_command(alone)
