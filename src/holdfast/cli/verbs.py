@@ -339,7 +339,7 @@ VERBS = {
     "prove": Verb(
         PROVE,
         "Run a suite of drills and write the report.",
-        ("holdfast prove", "holdfast prove --full", "holdfast prove --only leader-crash --only leader-power"),
+        ("holdfast prove", "holdfast prove --full", "holdfast prove --only leader-crash --only switchover"),
     ),
     "soak": Verb(
         PROVE,
