@@ -105,6 +105,11 @@ UNDERSTOOD = {
     "peak: 5 times more than usual": "5 times",
     "peak: twice as many as usual": "2 times",
     "peak: the same all year": "the same",
+    "loss: cannot lose a sold ticket": "none",
+    "traffic: 25 people all day": "25 users at once",
+    "hosting: Hetzner dedicated": "VPS",
+    "data: 6 GB and 500 MB": "6.5 GB",
+    "horizon: half a year": "6 months",
 }
 UNUSED = {
     "software: WordPress and a Node API": "api",

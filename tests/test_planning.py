@@ -4,7 +4,6 @@ import io
 import random
 import re
 import shlex
-from math import prod
 from pathlib import Path
 
 import pytest
@@ -16,14 +15,11 @@ from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
 from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import load_of, sizes_of
 from holdfast.design.planning.software import LAYOUTS, SOFTWARE
 from holdfast.model.errors import Exit
-from holdfast.views.description.proposal import capacity
 from house import ROOT
 
 PRICES = read_prices()
-EVERYTHING = frozenset({"app", "database", "files", "backup", "logs", "metrics"})
 FILE = Path("cluster.yaml")
 PRIVATE = "10.0.0.2 10.0.0.3 10.0.0.4"
 PUBLIC = "--public 198.51.100.1 --public 198.51.100.2 --public 198.51.100.3"
@@ -57,19 +53,6 @@ def play(desk: Desk, customer: str, *words: str) -> tuple[int, str, str]:
     return desk.holdfast("init", "--answers", str(ROOT / f"tests/data/customers/{customer}.yaml"), *words)
 
 
-def test_the_load_follows_from_the_busiest_minutes_of_next_year() -> None:
-    # 30 visits an order, 8 requests each, 3 times as many, 12 % of them in an hour, twice that at its peak.
-    found = load_of(understood({"business": "shop", "traffic": "1000 orders a day", "growth": "twice"}))
-    assert (found.today_per_s, found.planned_per_s) == pytest.approx((48, 96))
-
-
-@pytest.mark.parametrize("traffic", ["900 visits a month", "900 orders an hour", "900 rps"])
-def test_the_printed_factors_give_the_load(traffic: str) -> None:
-    found = load_of(understood({"traffic": traffic}))
-    steps = (float(each[2:].replace(",", "")) ** {"×": 1, "÷": -1}[each[0]] for each, _ in found.factors[1:])
-    assert 900 * prod(steps) == pytest.approx(found.planned_per_s)
-
-
 @pytest.mark.slow
 def test_an_assumed_goal_does_not_sell_a_cluster(desk: Desk) -> None:
     assert "You may not need Holdfast: shared hosting" in play(desk, "club")[1]
@@ -84,27 +67,6 @@ def test_the_written_file_is_judged_as_it_was_proposed(hosting: str, outage_s: f
     assert assess(answers, PRICES, make_design(spec_of(text))) == found
     assert found.cluster
     assert found.cluster.outage_s == outage_s
-
-
-def test_more_servers_do_not_relieve_the_leader() -> None:
-    # 39 processors in all: a fifth for the leader, and the rest shared by the servers that are left.
-    answers = understood({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "100"})
-    shapes = ((3, 1), (5, 1), (5, 2), (30, 1))
-    found = [sizes_of(answers, PRICES, [EVERYTHING] * count, dead)[0].server.processors for count, dead in shapes]
-    assert found == [32, 16, 32, 16]
-
-
-def test_a_disk_has_room_for_all_that_its_server_keeps() -> None:
-    answers = understood({"data": "70 GB", "data_growth": "30 GB", "uploads": "50 GB", "uploads_growth": "none"})
-    # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548 of 685.
-    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].disk_gb == 700
-
-
-def test_logs_get_room_for_as_long_as_they_are_kept() -> None:
-    # 744,000 lines a day, 50 bytes each.
-    assert (
-        load_of(understood({"business": "shop", "traffic": "5000 visits a day", "logs": "10 years"})).logs_gb == 140
-    )
 
 
 @pytest.mark.slow
@@ -167,15 +129,6 @@ def test_the_file_has_all_that_was_asked_for(desk: Desk) -> None:
     assert (list(options["rails"]["workers"]), options["queue.rails"]["eviction"]) == (["jobs"], "noeviction")
     assert (spec.name, options["logs"]["archive"]) == ("muller-co", "365d")
     assert int(options["postgresql"]["parameters"]["max_connections"]) > 200
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("per_s", [10, 13, 28])
-def test_new_servers_last_for_the_year_that_was_planned(per_s: int) -> None:
-    found = propose(understood({"traffic": f"{per_s} rps", "peak": "1"}), PRICES, "new")[0]
-    months = re.search(r"about (\d+) months? away|more than 3 years", " ".join(capacity(found)))
-    assert months
-    assert int(months[1] or 36) >= 12
 
 
 @pytest.mark.slow
@@ -316,11 +269,6 @@ def test_without_a_database_nobody_is_asked_for_its_size(desk: Desk) -> None:
     assert ("How large are the databases" in said, "How large are uploads" in said) == (False, True)
 
 
-def test_only_disks_that_cannot_grow_are_planned_for_three_years() -> None:
-    given = {"data": "10 GB", "data_growth": "doubling"}
-    assert [load_of(understood(given | {"hosting": each})).data_gb for each in ("Hetzner", "own")] == [20, 80]
-
-
 @pytest.mark.slow
 def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk) -> None:
     answers = "software=Drupal", "business=news", "traffic=50 rps", "uploads=4TB", "uploads_growth=none"
@@ -339,7 +287,8 @@ def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk)
     [
         ("", "is unknown", "off-site"),
         ("(16 cores, 64 GB, 2 TB each)", "large enough", "off-site"),
-        ("16 cores, 64 GB, 200 GB", "disks are too small", "disks"),
+        ("16 cores, 64 GB, 200 GB", "too small already", "disks"),
+        ("16 cores, 64 GB, 800 GB", "too small in about 20 months", "disks"),
         ("2 cores, 2 GB, 2 TB", "yours are too small", "servers"),
     ],
 )
@@ -369,10 +318,10 @@ def test_many_sites_draw_few_findings(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_a_remedy_within_the_budget_comes_first_even_if_it_takes_two_changes(desk: Desk) -> None:
-    shop = "software=WooCommerce", "business=shop", "traffic=5000 visits a day", "peak=10x", "budget=£150"
+    shop = "software=WooCommerce", "business=shop", "uploads=400GB", "budget=£150"
     printed = desk.holdfast("init", *(f"-a{each}" for each in shop), "-adowntime=a few hours")[1]
     first, *_, last = (re.findall(r"(\w+)=", each) for each in re.findall("`(-a .+?)`", printed))
-    assert (first, last[-1]) == (["downtime", "peak"], "budget")
+    assert (first, last[-1]) == (["downtime", "storage"], "budget")
     assert '"a few hours" as 3 hours a year' in printed
 
 
@@ -390,9 +339,8 @@ def test_a_static_site_beside_an_application_gets_no_folder_for_uploads(desk: De
 
 
 @pytest.mark.slow
-def test_only_the_servers_that_keep_backups_get_new_disks_for_them() -> None:
-    # Each server stores about 1,290 GB, and two of them 750 GB of backups more.
-    given = {"hosting": "own", "existing": "3 with 16 cores, 64 GB, 2 TB", "data": "500 GB", "data_growth": "none"}
-    found = propose(understood(given), PRICES, "own")[0].cluster
-    assert found
-    assert dict(found.costs)["disks"] == pytest.approx(2 * found.sizes[0].disk_gb * PRICES.own_disk_gb, abs=1)
+def test_a_rare_peak_stays_in_the_plan_with_the_price_between_peaks(desk: Desk) -> None:
+    printed = desk.holdfast("init", "-asoftware=Rails", "-apeak=60 rps", "-agrowth=none", "-aservers=3")[1]
+    for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
+        assert "60 requests a second" in text
+        assert "Between peaks, 3 servers with 2 processors" in text

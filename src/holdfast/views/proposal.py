@@ -9,10 +9,12 @@ from rich.text import Text
 
 from holdfast.design.planning.alternatives import PLACE_S
 from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
-from holdfast.design.planning.proposal import Alternative, Proposal, Remedy
+from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Size
+from holdfast.design.planning.propose import OFF_PEAK
 from holdfast.design.planning.questions import QUESTIONS
 from holdfast.design.planning.reading import assumptions, in_words
-from holdfast.design.planning.units import amount, rounded
+from holdfast.design.planning.size import DISK_FULL
+from holdfast.design.planning.units import MONTH_S, YEAR_S, amount, months, rounded
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.text import capital, counted, joined, unique
 
@@ -80,8 +82,8 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     if have:
         yield f"You have {counted(have, 'server')}{f', and need {need - have} more' * (need > have)}."
         yield from _existing(found.answers, cluster)
-        if have > need and "disks" in costs:
-            yield f"The plan uses only {need}, so see whether the spare disks fit before you buy any."
+        if have > need:
+            yield f"The plan uses only {need}: keep the rest as spares."
     if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and found.answers.hosting is Hosting.OWN:
         total = found.prices.money(60 * monthly)
         at_once = ", most of it at once" * ("servers" in costs)
@@ -89,21 +91,42 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
 
 
 def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
-    has, needs = answers.existing_size, [each.need for each in cluster.sizes for _ in range(each.count)]
-    for need in dict.fromkeys(needs[: answers.existing]):
+    has, sizes = answers.existing_size, [each for each in cluster.sizes for _ in range(each.count)]
+    for need, size in {each.need: each for each in sizes[: answers.existing]}.items():
         if not has:
             yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
         elif not has.runs(need):
             yield f"With {has}, yours are too small: it takes {need}. New ones are in the price; an upgrade may do."
-        elif has.disk_gb < need.disk_gb and "disks" in dict(cluster.costs):
-            guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
-            yield (
-                f"Your disks are too small for the next {12 * answers.hosting.disk_years} months"
-                f"{', at an assumed growth' * guessed}: the fullest server needs {need.disk_gb:,g} GB and has "
-                f"{has.disk_gb:,g}. New ones are in the price. If today's data fits, you can buy them later."
-            )
+        elif size.filled_gb[0] > has.disk_gb * DISK_FULL:
+            yield _outgrown(answers, size, has.disk_gb)
         else:
             yield f"Your hardware is large enough: it takes {need}."
+
+
+def _outgrown(answers: Answers, size: Size, disk_gb: float) -> str:
+    """Say how long existing disks last, if data grows evenly."""
+    room_gb = disk_gb * DISK_FULL - size.today_gb
+    lasts_s = answers.horizon_s * room_gb / (size.filled_gb[0] - size.today_gb) if room_gb > 0 else 0
+    when = f"in about {months(lasts_s)}" if lasts_s >= MONTH_S else "almost at once" if lasts_s else "already"
+    guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
+    return (
+        f"Your disks of {disk_gb:,g} GB are too small {when}. With backups and room to work, a server needs "
+        f"{rounded(size.today_gb / DISK_FULL)} GB today and {size.disk_gb:,} GB in {months(answers.horizon_s)}"
+        f"{', at an assumed growth' * guessed}. The price includes new disks of that size."
+    )
+
+
+def off_peak_words(found: Proposal) -> Iterator[str]:
+    """Yield what it would save to rent the full size only for rare peaks."""
+    if calm := found.off_peak:
+        yield (
+            f"That price carries your peak at any time. Between peaks, {joined(list(map(str, calm.sizes)))} carry "
+            f"{OFF_PEAK} times the usual traffic, for about {found.prices.money(calm.monthly)} a month. If you can "
+            "foresee the peaks, pay for the full size on those days only: resize at your provider, one server at "
+            "a time. Holdfast does not do that for you."
+        )
+        if any(each.key == "budget" for each in found.refusals):
+            yield "To get that plan, give the full price as your budget."
 
 
 def conditions(found: Proposal) -> Iterator[str]:
@@ -113,12 +136,18 @@ def conditions(found: Proposal) -> Iterator[str]:
         needed.append(f"{CONDITION}you rent OpenSearch, which Magento requires")
     if needed:
         yield f"This plan holds {joined(needed)}. Any cost of that comes on top."
+    if found.answers.horizon_s < YEAR_S:
+        yield f"These sizes and this price last for {months(found.answers.horizon_s)} only. Plan again before then."
+    if found.cluster and not found.refusals and found.cluster.tight(found.answers):
+        yield "A repair by hand meets your limit for outages with little margin. Rehearse it, or pay for failover."
     if found.load.bucket_gb:
         yield (
             "Uploads are in object storage, which your software must support. The price includes "
             f"{found.load.bucket_gb:,.0f} GB there. Holdfast neither moves them nor backs them up: switch on "
             "versioning, and copy the bucket to another provider."
         )
+        if found.answers.on_disk:
+            yield f"The plan assumes that {found.answers.on_disk:.0%} stay on the servers, as working files."
 
 
 def open_points(found: Proposal, assumed: bool = True) -> list[str]:
@@ -212,6 +241,7 @@ def _bill(found: Proposal, cluster: Alternative) -> Iterator[Line]:
     yield say("Costs: " + (", ".join(f"{item} {cost:,}" for item, cost in cluster.costs) or "none"), indent=2, hang=2)
     total, hour = (Money(it, found.prices.currency) for it in (cluster.with_work(found.prices), found.prices.hour))
     yield say(f"With {cluster.hours} hours of work at {hour}, it comes to {total}.", indent=2, hang=2)
+    yield from (say(each, indent=2, hang=2) for each in off_peak_words(found))
 
 
 def _refusals(found: Proposal) -> Iterator[Line]:

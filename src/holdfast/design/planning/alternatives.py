@@ -34,6 +34,10 @@ BY_HAND_S[Staff.PART_TIME] = 12 * HOUR_S
 HOSTER_S, MANAGED_S, DNS_S = 2 * HOUR_S, 2 * MINUTE_S, 3 * MINUTE_S
 # Setting up a new server, and fetching each GB of its backups.
 REBUILD_S, RESTORE_GB_S = 2 * HOUR_S, 40.0
+_REBUILT = (
+    "A dead server, once a person has restored off-site backups on another one. That assumes {} until somebody "
+    f"starts, even at night, {{}} to set up a spare server, and {{}} to restore at {1000 / RESTORE_GB_S:g} MB/s."
+)
 # The most that shared hosting gives to one site.
 SHARED_PROCESSORS, SHARED_GB = 2, 50
 # Application servers are kept this small, so that a dead one takes little away.
@@ -102,10 +106,10 @@ def _alone(answers: Answers, standby: bool) -> tuple[int, float, Loss | None, st
     """Return the same for a single server."""
     if standby:
         return 0, BY_HAND_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
-    stored_gb = answers.data_gb + answers.uploads_gb * answers.on_disk
-    outage_s = BY_HAND_S[answers.staff] + REBUILD_S + RESTORE_GB_S * stored_gb
+    load = load_of(answers)
+    times_s = BY_HAND_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
     loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
-    return 0, outage_s, loses, "A dead server, once a person has restored off-site backups on another one."
+    return 0, sum(times_s), loses, _REBUILT.format(*map(amount, times_s))
 
 
 @cache
@@ -175,9 +179,10 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
     disks = new + [each for each, gb in filled if has and has.runs(each.need) and gb > has.disk_gb * DISK_FULL]
     entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
     outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
+    per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
         "servers": care * sum(each.server.price for each in new) * (prices.own if own else 1),
-        "disks": care * sum(each.disk_gb for each in disks) * (prices.own_disk_gb if own else prices.disk_gb),
+        "disks": care * sum(each.disk_gb for each in disks) * per_gb,
         entry: 0 if own else entries * (prices.floating_address if hosting.provider else prices.balancer),
         "object storage": load.bucket_gb * prices.bucket_gb,
         "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from holdfast.design.planning.choices import Choice
 from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, MYSQL, Database, Layout, Software
-from holdfast.design.planning.units import amount
+from holdfast.design.planning.units import YEAR_S, amount
 
 _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, outsourced, agency"
 
@@ -14,10 +14,7 @@ _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, ou
 class Business(Choice):
     """What the application is for."""
 
-    SHOP = (
-        "shop",
-        "the public buys or books: online shop, shopping, webshop, store, e-commerce, tickets, booking, hotel",
-    )
+    SHOP = "shop", "people buy or book: online shop, shopping, webshop, store, e-commerce, tickets, booking, hotel"
     WHOLESALE = "wholesale", "regular customers log in and order: B2B shop"
     SITE = "site", "people read: website, blog, news, newspaper, magazine, library, university, school website"
     ASSOCIATION = "association", "a site for members: club, charity"
@@ -31,7 +28,7 @@ class Extra(Choice):
 
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
-    MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form"
+    MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
     CRON = "cron", ": scheduled jobs"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
@@ -44,7 +41,7 @@ class Loss(Choice):
     DAY = "day", "up to a day's changes: yesterday, last night's backup, nightly backup, daily backup"
     HOUR = "hour", "the last minute of the database, and the last hour of uploads"
     SECONDS = "seconds", "the very last changes"
-    NONE = "none", ": nothing, zero, no loss, no data loss, can't lose any, can't lose anything, can't lose orders"
+    NONE = "none", ": nothing, zero, no loss, no data loss, can't lose, cannot lose, must not lose"
     NEVER = "never", "like none, and saving stops while there is no second copy"
 
 
@@ -71,9 +68,9 @@ class Hosting(Choice):
     DIGITALOCEAN = "DigitalOcean", ": Digital Ocean"
     RENTED = (
         "rented",
-        "with a private network and a load balancer: rent, provider, cloud, OVH, Scaleway, Linode, IONOS",
+        "with a private network and a load balancer: rent, provider, cloud, cheapest, OVH, Scaleway, Linode, IONOS",
     )
-    VPS = "VPS", "any rented servers that have public addresses only: dedicated"
+    VPS = "VPS", "rented servers with local disks and public addresses only: dedicated"
     HYPERSCALER = "hyperscaler", "Amazon, Microsoft or Google: AWS, Azure, Google Cloud, GCP"
     OWN = "own", "your hardware: donated, on premises, on-prem, in-house, server room, colocation, Proxmox, VMware"
     SHARED = "shared", "web space without root access: shared hosting"
@@ -82,11 +79,6 @@ class Hosting(Choice):
     def provider(self) -> str:
         """Its name under `announce`, if Holdfast can have it move a floating address."""
         return self.lower() if self in (Hosting.HETZNER, Hosting.DIGITALOCEAN) else ""
-
-    @property
-    def disk_years(self) -> int:
-        """How far ahead disks are planned. A cloud's volumes can be enlarged at any time."""
-        return 3 if self in (Hosting.OWN, Hosting.VPS) else 1
 
 
 class Storage(Choice):
@@ -153,7 +145,8 @@ class Hardware:
         return self.processors >= need.processors and self.memory_gb >= need.memory_gb
 
     def __str__(self) -> str:
-        return f"{self.processors:g} processors, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
+        processors = f"{self.processors:g} processor{'s' * (self.processors != 1)}"
+        return f"{processors}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +175,7 @@ class Answers:
     data is per year. ``outage_s``: the longest outage after the death of a server. ``downtime_s``: all outages of a
     year together, infinite without a goal. ``servers``: 0 for as many as it takes. ``rush``: the peak, if it was
     given as traffic. ``unused``: the words that play no part in the plan, as (key, words).
-    ``existing_size``: that of the ``existing`` servers, if it is known.
+    ``existing_size``: that of the ``existing`` servers, if it is known. ``horizon_s``: how long the disks must last.
     """
 
     business: Business
@@ -193,6 +186,7 @@ class Answers:
     rush: Traffic | None
     peak: float
     growth: float
+    horizon_s: float
     data_gb: float
     data_growth_gb: float
     uploads_gb: float
@@ -223,6 +217,11 @@ class Answers:
         """Return the layers of kind cache that an application uses. PHP keeps its sessions in one."""
         cache = Extra.CACHE in self.extras or app.software.sample == "php"
         return ["cache"] * cache + ["queue"] * (Extra.QUEUE in self.extras and not app.software.fixed)
+
+    @property
+    def traffic_horizon_s(self) -> float:
+        """How long processors must last. Unless asked to, we do not predict traffic beyond a year."""
+        return self.horizon_s if "horizon" in self.given else YEAR_S
 
     @property
     def app_count(self) -> int:

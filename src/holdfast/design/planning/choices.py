@@ -13,7 +13,8 @@ Menu = Mapping[Any, str]
 # The choices that a choice narrows down: "part-time admin" is not ambiguous.
 _NARROWS: dict[str, tuple[str, ...]] = dict.fromkeys(("part-time", "on call"), ("developer", "administrator"))
 _NARROWS |= {"site": ("records",), "old PHP": ("PHP",), "container": ("Python", "Node.js", "Rails", "Java", "binary")}
-_NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "VPS", "hyperscaler"), ("rented",)) | {"standby": ("backups",)}
+_NARROWS |= dict.fromkeys(("Hetzner", "DigitalOcean", "hyperscaler"), ("rented",))
+_NARROWS |= {"VPS": ("rented", "Hetzner"), "standby": ("backups",)}
 _NARROWS |= {"WooCommerce": ("WordPress",), "PHP shop": ("PHP",), "shop": ("site",), "association": ("site",)}
 _FILLER = r"(\b(an?|our|my|the|with|on|at|in|it|and|we('d|'ll)?|they|them|are|(web ?)?sites?|apps?|servers?)\b|\W)*"
 

@@ -20,7 +20,7 @@ _MEANINGFUL = rf"\b[0-9]|[%$€£]|^and a\b|{_PERIOD}|{_COMPARISON}(e?s?|p?ing)\
 _PEOPLE = "(?:unique |active )?(?:visitors?|users|customers|employees|readers|people|members|staff|"
 _PEOPLE += "students|pupils|players|patients)"
 _COUNTED = {
-    Counted.ONLINE: f"(concurrent|simultaneous) {_PEOPLE}|({_PEOPLE} )?(online|at once|at a time|at the same time)",
+    Counted.ONLINE: f"(concurrent|simultaneous) {_PEOPLE}|({_PEOPLE} )?(online|all day|at once|at (a|the same) time)",
     Counted.VISITS: f"visits?|sessions|logins|{_PEOPLE}",
     Counted.ORDERS: "orders?|bookings?|sales|tickets|registrations|donations",
     Counted.PAGES: "pages?|(?:page ?)?views",
@@ -51,7 +51,7 @@ def quantity(read: Callable[[str], Any], text: str) -> tuple[Any, str]:
 
 def hardware(text: str) -> tuple[Hardware | None, str]:
     """Find a server's processors, memory and disk in a text. Return them and the rest; a part of them is a remark."""
-    part = r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors|([gt]b)(?: (?:of|ram|memory|disk|ssd))*)\b"
+    part = r"(?i)\b(\d+(?:[.,]\d+)?) ?(?:cores?|v?cpus?|processors?|([gt]b)(?: (?:of|ram|memory|disks?|ssd|nvme))*)\b"
     cores = [number(count) for count, unit in re.findall(part, text) if not unit]
     sizes = sorted(data_gb(count + unit.lower()) for count, unit in re.findall(part, text) if unit)
     if len(cores) == 1 and len(sizes) == 2:
@@ -92,8 +92,8 @@ def growth(text: str) -> float:
 
 
 def data_gb(text: str) -> float:
-    """Read an amount of data."""
-    return _within(units.size_gb(text), 0, 1e7, " GB")
+    """Read an amount of data, or a sum of several."""
+    return _within(sum(map(units.size_gb, re.split(r" and | plus | ?\+ ?", text))), 0, 1e7, " GB")
 
 
 class Multiple(float):
@@ -146,6 +146,11 @@ def servers(text: str) -> int:
 def logs_s(text: str) -> float:
     """Read how long logs are kept."""
     return _within(time_s(text) / DAY_S, 1, 9999, " days") * DAY_S
+
+
+def horizon_s(text: str) -> float:
+    """Read how far ahead to plan."""
+    return _within(round(time_s(text) / MONTH_S), 1, 60, " months") * MONTH_S
 
 
 def page_ms(text: str) -> float:

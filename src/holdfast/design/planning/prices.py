@@ -38,6 +38,7 @@ class Prices(Section):
     storage_gb: Price
     balancer: Price
     floating_address: Price = 4
+    local_disk_gb: Price = 0.02
     own_disk_gb: Price = 0.004
     shared: Price = 8
     bucket_gb: Price = 0.015

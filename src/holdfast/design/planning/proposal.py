@@ -5,13 +5,14 @@ from dataclasses import dataclass
 
 from holdfast.design.planning.answers import Answers, Hardware, Loss
 from holdfast.design.planning.prices import Prices, ServerClass
+from holdfast.design.planning.units import HOUR_S
 
 Costs = tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Requests a second in the busiest minutes of the busiest day: today, and in a year.
+    """Requests a second in the busiest minutes of the busiest day: today, and at the planning horizon.
 
     ``factors``: the steps from the answer to these figures, as (figure, meaning).
     ``data_gb``, ``uploads_gb``, ``bucket_gb``: as far ahead as disks are planned. ``logs_gb``: all that are kept.
@@ -31,7 +32,7 @@ class Size:
     """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
 
     ``capacity_per_s``: the requests that they serve with as many servers dead as may be. ``reasons``: (what, why).
-    ``filled_gb``: what each of them stores, the fullest first. Not all keep backups or logs.
+    ``filled_gb``: what each of them will store, the fullest first. ``today_gb``: what the fullest stores at first.
     """
 
     count: int
@@ -42,6 +43,7 @@ class Size:
     reasons: tuple[tuple[str, str], ...]
     need: Hardware
     filled_gb: tuple[float, ...] = ()
+    today_gb: float = 0
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
@@ -80,6 +82,10 @@ class Alternative:
         """Return its price a month with wages."""
         return self.monthly + self.hours * prices.hour
 
+    def tight(self, answers: Answers) -> bool:
+        """Tell whether a repair would miss the goal if it took half as long again, as repairs by hand do."""
+        return self.outage_s >= HOUR_S and 1.5 * self.outage_s > answers.outage_s
+
 
 @dataclass(frozen=True, slots=True)
 class Change:
@@ -115,6 +121,7 @@ class Proposal:
     """All that follows from the answers. Without ``refusals`` it fits, and its ``remedies`` save money.
 
     ``cluster``: the one in the cluster file, if any can be built. ``alternatives`` include it, the cheapest first.
+    ``off_peak``: the same cluster, sized for the time between rare peaks, if that saves much.
     """
 
     answers: Answers
@@ -123,5 +130,6 @@ class Proposal:
     cluster: Alternative | None = None
     alternatives: tuple[Alternative, ...] = ()
     advice: tuple[str, ...] = ()
+    off_peak: Alternative | None = None
     refusals: tuple[Refusal, ...] = ()
     remedies: tuple[Remedy, ...] = ()

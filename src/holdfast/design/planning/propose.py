@@ -7,7 +7,7 @@ from dataclasses import replace
 from holdfast.design.design import Design
 from holdfast.design.planning import verdict
 from holdfast.design.planning.alternatives import APP_PROCESSORS, app_servers, cluster, sketch, without_holdfast
-from holdfast.design.planning.answers import Answers, Loss, SecondPlace
+from holdfast.design.planning.answers import Answers, Hosting, Loss, SecondPlace
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, Servers, first_file, lab_servers
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Remedy
@@ -19,6 +19,8 @@ from holdfast.model.fields import WordError
 Planner = Callable[[Answers], Proposal]
 # A saving is worth naming if it leaves at most this share of the price.
 WORTH_IT = 0.75
+# The busiest day between rare peaks, as a multiple of the usual traffic.
+OFF_PEAK = 3
 
 
 def propose(answers: Answers, prices: Prices, name: str, servers: Servers | None = None) -> tuple[Proposal, str]:
@@ -74,7 +76,8 @@ def _best(answers: Answers, prices: Prices) -> Servers:
         servers, each = candidate
         missed, single = dict(each.misses).keys(), len(servers.hosts) == 1
         unwise = single and bool(missed - {"budget"} or answers.existing >= FEWEST)
-        return len(missed - {"budget"}), unwise, each.monthly * ("budget" in missed), each.with_work(prices)
+        too_dear = each.monthly * ("budget" in missed)
+        return len(missed - {"budget"}), unwise, too_dear, each.tight(answers), each.with_work(prices)
 
     able = (each for each in _candidates(answers, prices) if answers.servers in (0, len(each[0].hosts)))
     best = min(able, key=rank, default=None)
@@ -86,6 +89,9 @@ def _judged(answers: Answers, prices: Prices, design: Design) -> Proposal:
     by_name = {each.name: each for each in (*without_holdfast(answers, prices), *clusters, chosen) if each}
     alternatives = tuple(sorted(by_name.values(), key=lambda each: each.monthly))
     found = Proposal(answers, prices, load_of(answers), chosen, alternatives, verdict.advice(answers, design.spec))
+    if chosen and answers.peak >= verdict.RARE_PEAK and answers.hosting not in (Hosting.OWN, Hosting.VPS):
+        calm = cluster(replace(answers, peak=OFF_PEAK, rush=None), prices, design)
+        found = replace(found, off_peak=calm if calm and calm.monthly < WORTH_IT * chosen.monthly else None)
     return replace(found, refusals=tuple(verdict.missed_goals(found)))
 
 

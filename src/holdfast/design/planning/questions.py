@@ -42,6 +42,7 @@ QUESTIONS = {
     "traffic": Question("How busy is it usually, in all?", "1,000 visits a day", _TRAFFIC, parsers.traffic),
     "peak": Question("How busy is your busiest day, or your biggest rush?", "", _PEAK, parsers.peak),
     "growth": Question("How much will traffic grow in a year?", "20 %", "none; 3 times in 6 months", parsers.growth),
+    "horizon": Question("How long must the sizes last?", "", "6 months; 2 years", parsers.horizon_s, "_s"),
     "data": Question("How large are the databases, without uploads?", "2 GB", "500 MB; 1 TB", parsers.data_gb, "_gb"),
     "data_growth": Question("How fast do the databases grow?", "", "1 GB a month; 30 %", parsers.yearly_gb, "_gb"),
     "uploads": Question("How large are uploads and other files?", "", "5 GB; none", parsers.data_gb, "_gb"),
@@ -58,4 +59,4 @@ QUESTIONS = {
     "notes": Question("Does anything else matter? It will be listed as an open question.", "no"),
 }
 SEVERAL = ("software", "database", "extras")
-NOT_ASKED = ("servers", "page_ms")
+NOT_ASKED = ("horizon", "servers", "page_ms")

@@ -9,12 +9,12 @@ from statistics import mean
 from typing import Any
 
 from holdfast.design.planning import software
-from holdfast.design.planning.answers import Answers, App, Business, Extra, Loss, Storage, Traffic
+from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, Storage, Traffic
 from holdfast.design.planning.choices import Pick, named, pick, picks
 from holdfast.design.planning.parsers import Multiple, hardware, quantity
 from holdfast.design.planning.questions import QUESTIONS, SEVERAL
 from holdfast.design.planning.size import busy_per_s
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, NEGATION, amount, plain, time_s
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, NEGATION, YEAR_S, amount, months, plain, time_s
 from holdfast.model.fields import WordError
 
 LONGEST_ANSWER = 400
@@ -87,7 +87,7 @@ def understood(given: Mapping[str, str]) -> Answers:
         found[key + question.unit], rests = _read(key, text) if text else (_assumed(key, found), [])
         unused += [(key, each) for each in rests if each.strip()]
         if isinstance(times := found[key + question.unit], Multiple):
-            years = found["hosting"].disk_years
+            years = found["horizon_s"] / YEAR_S
             found[f"{key}_gb"] = found[key.replace("growth", "gb")] * (times**years - 1) / years
     apps = tuple(_apps(found.pop("software"), [each.choice for each in found.pop("database")]))
     rush = found["peak"] if isinstance(found["peak"], Traffic) else None
@@ -129,6 +129,8 @@ def _assumed(key: str, earlier: Mapping[str, Any]) -> Any:
             return 1.5 if earlier["business"] in (Business.SERVICE, Business.RECORDS) else 3.0
         case "data_growth" | "uploads_growth":
             return earlier[key.replace("growth", "gb")] * earlier["growth"] / 4
+        case "horizon":
+            return YEAR_S * (3 if earlier["hosting"] is Hosting.OWN else 1)
         case "uploads":
             return 5.0 * any(each.choice.database.engine != "" for each in earlier["software"])
         case "storage":
@@ -160,7 +162,7 @@ def matters(answers: Answers, key: str) -> bool:
 
 def assumptions(answers: Answers) -> list[tuple[str, str]]:
     """Return the answers that matter and that nobody gave, as (key, value)."""
-    keys = (key for key in QUESTIONS if key not in (*answers.given, "servers", "name", "notes"))
+    keys = (key for key in QUESTIONS if key not in (*answers.given, "horizon", "servers", "name", "notes"))
     return [(key, in_words(answers, key)) for key in keys if matters(answers, key)]
 
 
@@ -173,9 +175,10 @@ def in_words(answers: Answers, key: str) -> str:
     value = getattr(answers, key + question.unit)
     yearly = " a year" if key.endswith("_growth") or key == "downtime" else ""
     if question.unit == "_gb":
-        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}"
+        averaged = bool(yearly and value) and answers.horizon_s != YEAR_S
+        return f"{round(value, 2 if value >= 1 else 6):.12g} GB{yearly}" + " on average" * averaged
     if question.unit == "_s":
-        return question.usual if isinf(value) else amount(value) + yearly
+        return question.usual if isinf(value) else months(value) if key == "horizon" else amount(value) + yearly
     if key == "growth":
         return f"{round((value - 1) * 100, 1):g} % a year" if value <= 2 else f"{value:.3g} times as much in a year"
     form = {"peak": str(answers.rush or "{:g} times") if answers.peak > 1 else "the same", "page_ms": "{:g} ms"}

@@ -1,6 +1,7 @@
 """The load that follows from the answers, and the servers that carry it. Most constants are rules of thumb."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from math import ceil, inf, prod
 
 from holdfast.design.planning.answers import (
@@ -15,7 +16,7 @@ from holdfast.design.planning.answers import (
 )
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
-from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, rounded
+from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, months, rounded
 
 # The kinds of layers that take room on one server.
 Duties = frozenset[str]
@@ -50,18 +51,20 @@ LINES_PER_REQUEST, QUIET_LINES_PER_DAY, LINE_GB = 3, 600_000, 50e-9
 def load_of(answers: Answers) -> Load:
     """Return the load to plan for."""
     traffic, usual = answers.rush or answers.traffic, answers.traffic
-    ahead = [(answers.peak, "on the busiest day")] * (not answers.rush) + [(answers.growth, "in a year")]
+    growth, years = answers.growth ** (answers.traffic_horizon_s / YEAR_S), answers.horizon_s / YEAR_S
+    ahead = [(answers.peak, "on the busiest day")] * (not answers.rush)
+    ahead.append((growth, f"in {months(answers.traffic_horizon_s)}"))
     steps = ((f"× {round(each, 2):g}", why) for each, why in (*_factors(traffic, answers.business), *ahead))
     per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] * (traffic.period_s > 1)
     usual_per_s = busy_per_s(usual, answers.business)
-    per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * answers.growth
+    per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * growth
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
-    uploads_gb = answers.uploads_gb + answers.hosting.disk_years * answers.uploads_growth_gb
+    uploads_gb = answers.uploads_gb + years * answers.uploads_growth_gb
     return Load(
         usual_per_s * answers.peak,
-        usual_per_s * answers.peak * answers.growth,
+        usual_per_s * answers.peak * growth,
         ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
-        answers.data_gb + answers.hosting.disk_years * answers.data_growth_gb,
+        answers.data_gb + years * answers.data_growth_gb,
         uploads_gb * answers.on_disk,
         uploads_gb * (answers.storage is Storage.BUCKET),
         _up(lines * LINE_GB, LEAST_LOGS_GB),
@@ -112,7 +115,7 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
 
     ``dead``: how many of them may be dead in the busiest minutes.
     """
-    load, found = load_of(answers), []
+    load, today, found = load_of(answers), load_of(replace(answers, horizon_s=0)), []
     # A figure of the user's own comes from `holdfast load`, so from a cluster.
     needed = processors(answers, load) * (1 if "page_ms" in answers.given else CLUSTER_PRICE)
     serving = max(1, sum("app" in each for each in hosts) - dead)
@@ -140,18 +143,19 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             return ()
         server = min(able, key=lambda each: each.price)
         down = f", with {dead} of the servers down" * bool(dead)
-        fullest = "the fullest server needs" if alike[1:] else "up to"
+        fullest = "any of them must be able to take" if alike[1:] else "up to"
         reasons = (
             ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
             ("memory", _shares(memory)),
-            ("disk", f"in {12 * answers.hosting.disk_years} months, {fullest} {_shares(disk)}; a fifth stays free"),
+            ("disk", f"in {months(answers.horizon_s)}, {fullest} {_shares(disk)}; a fifth stays free"),
         )
         disk_gb = max(LEAST_DISK_GB, _up(filled_gb[0] / DISK_FULL, 20))
         need, has = Hardware(ceil(least), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if has and has.runs(need) and answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY:
             server = server.model_copy(update={"processors": int(has.processors), "memory_gb": int(has.memory_gb)})
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
-        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, filled_gb))
+        today_gb = max(sum(_disk(answers, today, each, has_database).values()) for each in alike)
+        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, filled_gb, today_gb))
     return tuple(found)
 
 

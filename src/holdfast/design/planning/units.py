@@ -34,7 +34,7 @@ _SPELLED = {word: at for at, word in enumerate(re.split(" ", "one two three four
 _ROUGHLY = {"half an?": 0.5, "(?:a )?few|several": 3, "a couple of": 2, "a dozen": 12, "a(?= million| thousand)": 1}
 _HEDGE = (
     r"^(?:(?:about|around|roughly|approx\.?|ca\.?|maybe|just|only|at most|up to|under|less than|we (?:have|run|use)"
-    r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|is fine|is ok)$"
+    r"|(?:not?|never) more than|max\.?) |[~<] ?)+| (?:at most|or so|on average|is fine|is ok)$"
 )
 NEGATION = r"\b(?:no|not|never|without|except|cannot|instead|formerly|away|\w+n't)\b"
 
@@ -132,6 +132,12 @@ def amount(length_s: float) -> str:
             count = round(length_s / unit_s, 1 if length_s < 10 * unit_s else 0)
             return f"{count:g} {name}{'s' * (count != 1)}"
     return f"{length_s:.3g} s"
+
+
+def months(length_s: float) -> str:
+    """Return a time in whole months."""
+    count = round(length_s / MONTH_S)
+    return f"{count} month{'s' * (count != 1)}"
 
 
 def rounded(value: float) -> str:

@@ -11,13 +11,13 @@ from holdfast.design.planning.first_file import USUAL_RTO_S
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
 from holdfast.design.planning.size import LARGEST_DISK_GB, connections, load_of, processors
-from holdfast.design.planning.units import HOUR_S, MINUTE_S, rounded
+from holdfast.design.planning.units import HOUR_S, MINUTE_S, MONTH_S, months, rounded
 from holdfast.model.spec import Spec
 from holdfast.model.storage import BackupOptions
 from holdfast.model.templates import render
 
-# From here on, object storage is much cheaper than five copies on SSD.
-MUCH_DATA_GB = 100
+# From these sizes on, object storage and dedicated servers are much cheaper than five copies on cloud volumes.
+MUCH_DATA_GB, DEDICATED_GB = 100, 500
 MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
 _ONE = Change("do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"})
@@ -143,12 +143,10 @@ def _at_least(length_s: float) -> str:
 def savings(found: Proposal) -> Iterator[Change]:
     """Yield changes that may make the cluster cheaper. A remark "only if ..." carries a condition into the plan."""
     answers, shop = found.answers, found.answers.business is Business.SHOP
-    for months in (6, 3) if answers.growth >= 2 else ():
-        growth = f"{answers.growth ** (months / 12):.2f}x (only if you plan again within {months} months)"
-        yield Change(f"buy for the next {months} months only, then plan again", {"growth": growth})
-    if answers.peak >= RARE_PEAK and answers.hosting is not Hosting.OWN:
-        words = "rent the large size only for peaks that you can foresee, paid on top"
-        yield Change(words, {"peak": f"3x (only if you enlarge the servers before each peak of {answers.peak:.0f}x)"})
+    doubling = answers.growth >= 2 or answers.data_growth_gb >= max(answers.data_gb, MUCH_DATA_GB)
+    for count in (12, 6, 3) if doubling else (12,):
+        if count * MONTH_S < answers.horizon_s:
+            yield Change(f"buy for the next {count} months only, then plan again", {"horizon": f"{count}months"})
     if answers.peak >= RARE_PEAK and answers.rush and answers.rush.period_s <= HOUR_S and shop:
         words = "put a waiting room in front that admits a quarter of the rush at a time"
         admitted = replace(answers.rush, count=ceil(answers.rush.count / 4))
@@ -158,6 +156,8 @@ def savings(found: Proposal) -> Iterator[Change]:
         yield Change(words, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {words})"})
     if found.load.uploads_gb > MUCH_DATA_GB:
         yield _BUCKET
+    if found.load.data_gb + found.load.uploads_gb > DEDICATED_GB and answers.hosting is not Hosting.OWN:
+        yield Change("rent dedicated servers, whose disks cost less than a cloud's", {"hosting": "dedicated"})
     if answers.hosting is Hosting.HYPERSCALER:
         yield Change("rent from a smaller provider", {"hosting": "rented"})
 
@@ -169,6 +169,7 @@ def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:
         "early_failover": software.DEFAULT_DATABASE in answers.databases and answers.outage_s < USUAL_RTO_S,
         "busy": processors(answers, load_of(answers)) > APP_PROCESSORS,
         "connections": connections(answers),
+        "horizon": months(answers.horizon_s),
     }
     text = render(__package__, "advice.txt.j2", answers=answers, spec=spec, mysql=software.MYSQL_ADVICE, **facts)
     return tuple(filter(None, text.splitlines()))

@@ -35,7 +35,7 @@ def evidence_words(subject: Subject) -> str:
     """Return how far the promises have been tested, for the summary."""
     found = checks(subject)
     if not any(each.record for each in found):
-        return "No test of this cluster is on record yet. All times in this document are calculated, not measured."
+        return "No test of this cluster is on record yet. All times in this document are estimates."
     groups: dict[str, list[str]] = {}
     for each in found:
         state = NEVER

@@ -5,7 +5,7 @@ from math import isinf, log
 
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.size import DISK_FULL, FULL
-from holdfast.design.planning.units import amount, rounded
+from holdfast.design.planning.units import amount, months, rounded
 from holdfast.views.report.markdown import bullets, plain, table
 from holdfast.views.text import capital, counted
 
@@ -32,7 +32,8 @@ def load(proposal: Proposal) -> Iterator[str]:
     found = proposal.load
     yield (
         f"The busiest minutes of the busiest day bring about {rounded(found.today_per_s)} requests a second today, "
-        f"and {rounded(found.planned_per_s)} in a year. The estimate has these factors:"
+        f"and {rounded(found.planned_per_s)} in {months(proposal.answers.traffic_horizon_s)}. The estimate has "
+        "these factors:"
     )
     yield table(("Factor", "Meaning"), found.factors)
 
@@ -52,7 +53,7 @@ def capacity(proposal: Proposal) -> Iterator[str]:
     today, planned = (_share(each / most) for each in (found.today_per_s, found.planned_per_s))
     yield (
         f"**Headroom.** The cluster can take about {rounded(most)} requests a second{limit}. Today's peak uses "
-        f"{today} of that, and next year's {planned}. Holdfast has not checked that your servers have this size."
+        f"{today} of that, and the planned peak {planned}. Holdfast has not checked the size of your servers."
     )
     largest = weakest.server.processors == max(each.processors for each in proposal.prices.servers)
     how = "There is no larger server in the price table, so plan again" if largest else "Move to larger servers"
@@ -72,9 +73,9 @@ def _share(part: float) -> str:
 
 def _when(room: float, growth: float) -> str:
     """Say when traffic will be ``room`` times today's, if each year multiplies it by ``growth``."""
-    if growth <= 1 or (months := 12 * log(room) / log(growth)) > HORIZON_MONTHS:
+    if growth <= 1 or (away := 12 * log(room) / log(growth)) > HORIZON_MONTHS:
         return f"At the expected growth, such peaks are more than {HORIZON_MONTHS // 12} years away."
-    return f"At the expected growth, such peaks are about {counted(max(1, round(months)), 'month')} away."
+    return f"At the expected growth, such peaks are about {counted(max(1, round(away)), 'month')} away."
 
 
 def alternatives(proposal: Proposal) -> Iterator[str]:
@@ -100,6 +101,8 @@ def alternatives(proposal: Proposal) -> Iterator[str]:
 def _no_miss(proposal: Proposal, alternative: Alternative) -> str:
     if not proposal.cluster or alternative == proposal.cluster:
         return ""
+    if alternative.tight(proposal.answers):
+        return "it meets your limit for outages with little margin"
     more = alternative.monthly - proposal.cluster.monthly
     if more > 0:
         cheaper = alternative.with_work(proposal.prices) < proposal.cluster.with_work(proposal.prices)

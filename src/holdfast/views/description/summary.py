@@ -7,7 +7,7 @@ from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.reading import assumptions, in_words
 from holdfast.design.planning.software import EXTERNAL
-from holdfast.design.planning.units import amount, rounded
+from holdfast.design.planning.units import amount, months, rounded
 from holdfast.drills.record import Verdict
 from holdfast.model.outage import LASTING
 from holdfast.moving.plan import Transfer, outage_s
@@ -18,7 +18,7 @@ from holdfast.views.description.proposal import capacity_per_s, money, outage_le
 from holdfast.views.description.situations import lost_words, situations, uploads_words, worst
 from holdfast.views.description.subject import Subject
 from holdfast.views.failures import noticed_words
-from holdfast.views.proposal import conditions, open_points, other_way, purchase
+from holdfast.views.proposal import conditions, off_peak_words, open_points, other_way, purchase
 from holdfast.views.report.markdown import bullets, plain, prose, table
 from holdfast.views.text import capital, counted, joined
 
@@ -78,7 +78,7 @@ def _scenario(proposal: Proposal) -> str:
     peaks = f", and for peaks of {answers.rush or f'{answers.peak:g} times the usual traffic'}" * (answers.peak > 1)
     return (
         f"The service runs {answers}. It handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
-        f"for {growth if answers.growth > 1 else 'no growth'} within a year{peaks}."
+        f"for {f'{growth} a year' if answers.growth > 1 else 'no growth'}{peaks}."
     )
 
 
@@ -89,6 +89,8 @@ def _design(subject: Subject) -> Iterator[str]:
     if fatal := [each for each in subject.servers if each.noticed_s == LASTING]:
         names = joined([each.failure.name for each in fatal], "or")
         yield f"There is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
+        if subject.proposal and (cluster := subject.proposal.cluster):
+            yield f"It survives {cluster.survives[0].lower()}{cluster.survives[1:]}"
     else:
         longest_s = worst(subject.servers).noticed_s
         within = f" within {longest_s:g} s" if longest_s else ""
@@ -110,6 +112,7 @@ def _cost(subject: Subject, proposal: Proposal, cluster: Alternative) -> Iterato
         f"{money(proposal, cluster.with_work(proposal.prices))} in all, at {money(proposal, proposal.prices.hour)} "
         "an hour."
     )
+    yield from off_peak_words(proposal)
     yield from purchase(proposal, cluster)
     answers = proposal.answers
     if len(subject.moves) == 1 and not proposal.refusals:
@@ -169,6 +172,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         reached, enough = "no data in the cluster", answers.second_place is not SecondPlace.STANDBY
     else:
         reached = places[has] if has is not SecondPlace.NONE else "not set up"
+    said = answers.given.get("loss", "")
     budget = proposal.prices.in_words(answers.budget) if answers.budget else ""
     yearly = (
         f"about {amount(cluster.downtime_s)}, counting power and network failures"
@@ -184,7 +188,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
         ),
         "loss": (
             "Data lost when a server fails",
-            LOSSES.get(answers.loss, "none"),
+            LOSSES.get(answers.loss, "none") if said in (answers.loss, "") else said,
             lost,
             tolerable,
         ),
@@ -195,7 +199,7 @@ def _goals(subject: Subject, proposal: Proposal, cluster: Alternative) -> dict[s
             cluster.downtime_s <= answers.downtime_s,
         ),
         "traffic": (
-            "Next year's peak load",
+            f"Peak load in {months(answers.traffic_horizon_s)}",
             f"{rounded(needed)} requests a second",
             f"about {rounded(capacity)}",
             capacity >= needed,
