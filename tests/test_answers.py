@@ -153,7 +153,7 @@ ASKED_BACK = {
     "hosting: our own AWS account": "choices",
     "second_place: standby is not needed": "choices",
     "peak: 8000 orders": "needs a period",
-    "uploads: 5 GB and 2 TB of scans": "not clear",
+    "uploads: 5 GB of photos and 2 TB of scans": "not clear",
     "logs: long": "90 days",
     "peak: 500": "500 times, or 500 visits",
     "downtime: four nines": "99.9 %",
