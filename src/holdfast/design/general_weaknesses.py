@@ -5,12 +5,13 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.plain_secrets import has_secret, is_secret
-from holdfast.design.sites import SWITCH_S
 from holdfast.model.contract import Component
 from holdfast.model.grouping import grouped
 from holdfast.model.spec import Finding, Layer, Spec
-from holdfast.model.ssh_keys import NEW_KEY, RSA_BITS_MIN, is_weak
+from holdfast.model.ssh_keys import NEW_KEY, weakness
 
+# From the command until the other site takes writes; see docs/measured.md.
+SWITCH_S = 10.0
 # Few servers have more memory.
 _LARGE_GB = 256
 _LOCALHOST = re.compile(r"localhost|127\.[\d.]+")
@@ -164,8 +165,8 @@ def _logins(spec: Spec) -> Iterator[Finding]:
         if names[1:]:
             what = f"{' and '.join(names)} have the same key: removing one of them locks nobody out"
             yield Finding(what, "ssh.operators", "give each operator a key of their own")
-        if is_weak(key):
-            yield Finding(f"an RSA key under {RSA_BITS_MIN} bits is not safe", f"ssh.operators.{names[0]}", NEW_KEY)
+        if what := weakness(key):
+            yield Finding(what, f"ssh.operators.{names[0]}", NEW_KEY)
     for option in ("ssh", "host_key", "public"):
         # Hosts behind one NAT share a public address, and are told apart by ssh.
         hosts = (host for host in spec.hosts if option != "public" or not host.ssh)
@@ -197,6 +198,9 @@ def _limits(spec: Spec) -> Iterator[Finding]:
     if spec.sites and announce and not announce.dns and announce.takes_s > spec.site_promises.rto_s:
         what = f"the provider alone takes up to {announce.takes} to redirect visitors"
         yield Finding(what, "promises.site.rto", f"promise {announce.takes_s + SWITCH_S:g}s or more")
+    elif spec.sites and spec.site_promises.rto_s < SWITCH_S:
+        what = f"a switch to the other site takes up to {SWITCH_S:g} s"
+        yield Finding(what, "promises.site.rto", f"promise {SWITCH_S:g}s or more")
     for layer in spec.layers.values():
         if (size_gb := max(map(layer.options.memory_bytes, layer.hosts), default=0) // 2**30) > _LARGE_GB:
             what = f"this takes {size_gb} GB of memory on each of its hosts"

@@ -11,9 +11,6 @@ from holdfast.model.contract import Component
 from holdfast.model.floating_address import vip_fault
 from holdfast.model.spec import Host, Layer, Site, SitePromises, Spec
 
-# From the command until the other site takes writes; see docs/measured.md.
-SWITCH_S = 10.0
-
 
 def site_of(document: Document, host: str) -> str:
     """Return the site that a host names, or else the one that is no standby; "" in a file without sites."""
@@ -71,16 +68,13 @@ def _at_both(layer: Layer, hosts: tuple[Host, ...]) -> Layer:
 
 
 def unfit(spec: Spec, document: Document, components: Mapping[str, Component]) -> Iterator[FieldError]:
-    """Yield addresses outside the network of their site, and promises and layers that two sites rule out."""
+    """Yield addresses outside the network of their site, and layers that cannot run at two sites."""
     for site in spec.sites:
         hosts = (host for host in spec.at(site.name).hosts if host.name in addresses_of(document))
         for fault in misplaced(site.network, True, {host.name: host.address for host in hosts}):
             yield replace(fault, hint=f"check its site, or set sites.{site.name}.network")
         if document.sites[site.name].vip and (wrong := vip_fault(spec.at(site.name))):
             yield FieldError(("sites", site.name, "vip"), *wrong)
-    if (promised_s := spec.site_promises.rto_s) < SWITCH_S:
-        message = f"rto is {promised_s:g} s, but a switch to the other site takes up to {SWITCH_S:g} s"
-        yield FieldError(("promises", "site", "rto"), message, f"promise {SWITCH_S:g}s or more")
     first, second = spec.sites
     if first.network.overlaps(second.network):
         message = f"the networks of {first.name} ({first.network}) and {second.name} ({second.network}) overlap"

@@ -12,6 +12,8 @@ from holdfast.model.fields import WordError
 
 NEW_KEY = "make a new one: ssh-keygen -t ed25519"
 RSA_BITS_MIN = 2048
+# Known by its form, because cryptography has deprecated reading it.
+_DSA = re.compile(r"ssh-dss ([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
 
 def public_key(line: str) -> str:
@@ -19,10 +21,9 @@ def public_key(line: str) -> str:
     key = " ".join(line.split()[:2])
     if re.search(r"\S\s+(ssh|ecdsa|sk)-\S+ AAAA", line.strip().partition("\n")[0]):
         raise WordError("must be a key without options such as from=", "remove all that stands before the key's type")
-    if key.startswith("ssh-dss "):
-        raise WordError("cannot be a DSA key, which sshd no longer accepts", NEW_KEY)
     try:
-        load_ssh_public_key(key.encode())
+        if not _DSA.fullmatch(key):
+            load_ssh_public_key(key.encode())
     except (ValueError, UnsupportedAlgorithm):
         raise WordError("must be a public SSH key", "paste the whole line of ~/.ssh/id_ed25519.pub") from None
     if "\n" in line.strip():
@@ -30,10 +31,13 @@ def public_key(line: str) -> str:
     return key
 
 
-def is_weak(key: str) -> bool:
-    """Tell whether a public key is too short to be safe."""
+def weakness(key: str) -> str:
+    """Say why a public key should be replaced; "" if it is sound."""
+    if _DSA.fullmatch(key):
+        return "sshd no longer accepts DSA keys: this operator cannot log in"
     found = load_ssh_public_key(key.encode())
-    return isinstance(found, rsa.RSAPublicKey) and found.key_size < RSA_BITS_MIN
+    is_short = isinstance(found, rsa.RSAPublicKey) and found.key_size < RSA_BITS_MIN
+    return f"an RSA key under {RSA_BITS_MIN} bits is not safe" if is_short else ""
 
 
 def fingerprint(key: str) -> str:

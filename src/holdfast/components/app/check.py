@@ -124,7 +124,7 @@ def _environment(spec: Spec, layer: Layer) -> Iterator[Problem]:
         where = ("layers", layer.name, "environment", name)
         if name in given:
             yield Problem(where, f"{name} is set by the layer itself", "leave it out")
-        elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("([1-9][0-9]*)?", text):
+        elif name == "PHP_CHILDREN" and options.php and not re.fullmatch("(0*[1-9][0-9]*)?", text):
             yield Problem(where, "PHP_CHILDREN must be 1 or more, or PHP does not start", "leave it out")
         elif (
             name.startswith("LD_") and not options.image and not all(map(_is_system_library, re.split("[: ]", text)))
