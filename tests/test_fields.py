@@ -65,12 +65,12 @@ def test_an_option_of_the_edge_is_refused_in_its_place(option: str, hint: str) -
 @pytest.mark.parametrize(
     ("command", "hint"),
     [
-        ("+/bin/sh start.sh", "write /bin/sh start.sh"),
-        ("'!!/bin/sh start.sh'", "write /bin/sh start.sh"),
-        ("'@/bin/sh start.sh'", "write /bin/sh start.sh"),
+        ("+/bin/sh start.sh", "write /bin/sh …"),
+        ("'!!/bin/sh start.sh'", "write /bin/sh …"),
+        ("'@/bin/sh start.sh'", "write /bin/sh …"),
         ("'\"+/bin/sh\"'", "write /bin/sh"),
         ("./start.sh", "write sh start.sh"),
-        ("bin/serve --fast", "write env bin/serve --fast"),
+        ("bin/serve --fast", "write env bin/serve …"),
         ("web/main.py", "write python3 web/main.py"),
         ("cd web && ./start", "write a script: sh start.sh"),
         ("DEBUG=1 python3 main.py", "variables belong in environment"),
@@ -92,8 +92,8 @@ def test_a_command_that_would_not_start_or_as_root_is_refused(command: str, hint
         ("server | tee log", "|"),
         ("a && b", "&&"),
         ("a > log", ">"),
-        ("a 2>&1", "2>&1"),
-        ("a `date`", "`date`"),
+        ("a 2>&1", ">"),
+        ("a `date`", "`"),
     ],
 )
 def test_a_command_that_waits_for_a_shell_is_pointed_out(command: str, sign: str) -> None:

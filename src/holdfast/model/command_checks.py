@@ -10,22 +10,21 @@ from holdfast.model.spec import Finding
 _QUOTED = r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\""""
 _WORD = re.compile(rf"(?:{_QUOTED}|\S)+")
 # Outside of quotes. A single & inside a word is part of a URL.
-_OPERATOR = re.compile(r"&&|&$|[|;<>]|^~/|/\*$|(^|/)\*\.\w+$")
+_OPERATOR = re.compile(r"&&|&$|[|;<>]+|^~/|/\*$|(^|/)\*\.\w+$")
 # Also between double quotes.
-_EXPANSION = re.compile(r"\$[A-Za-z_{(]|`")
+_EXPANSION = re.compile(r"\$[A-Z_]+\b|\$\{[A-Z_]+\}|\$(?=[A-Za-z_{(])|`")
 _SCRIPT_FOLLOWS = re.compile(r"(^|[/ ])(ba|da|z)?sh( -\S+| pipefail)* -[a-z]*c$")
 
 
 def command_findings(line: str, where: str) -> Iterator[Finding]:
-    """Yield the first word that needs a shell, in a command that is run without one."""
+    """Yield the first sign that needs a shell, in a command that is run without one."""
     words = _WORD.findall(line)
     for index, word in enumerate(words):
         is_script = _SCRIPT_FOLLOWS.search(" ".join(words[max(index - 5, 0) : index]))
         expands = not is_script and _EXPANSION.search(re.sub(r"\\.|'[^']*'", "", word))
-        if expands or _OPERATOR.search(re.sub(_QUOTED, "_", word)):
-            # What an option is set to may be a secret.
-            seen = re.sub(r"=[^$`;|&<>]+", "=…", word)
-            what = f"no shell runs the command: the program gets {shown(seen)} as it stands there"
+        if sign := expands or _OPERATOR.search(re.sub(_QUOTED, "_", word)):
+            # The rest of the word may be a secret.
+            what = f"no shell runs the command: the program gets {shown(sign[0])} as it stands there"
             yield Finding(what, where, "put the command into a script: sh start.sh")
             return
         if is_script:

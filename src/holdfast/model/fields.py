@@ -183,35 +183,38 @@ def command(value: str) -> str:
         raise WordError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
     if "\n" in line:
         raise WordError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
-    _program(words or [""])
+    _program(words[0] if words else "", " …" if words[1:] else "")
     return line
 
 
-def _program(words: list[str]) -> None:
-    """Refuse a first word that systemd would not start, or not as the application's user."""
-    word, example = words[0], "for example: command: python3 -m shop"
+def _program(word: str, rest: str) -> None:
+    """Refuse a first word that systemd would not start, or not as the application's user.
+
+    ``rest`` stands for the arguments in hints: they may hold a password.
+    """
+    example = "for example: command: python3 -m shop"
     if not re.search("[A-Za-z]", word) or word[0] == "#" or not (word.isascii() or word[0] == "/"):
         raise WordError("must begin with a program", example)
     if word[0] in _PREFIXES:
-        hint = example if word.startswith("--") else f"write {shlex.join((word.lstrip(_PREFIXES), *words[1:]))}"
+        hint = example if word.startswith("--") else f"write {word.lstrip(_PREFIXES)}{rest}"
         raise WordError(f"must begin with a program, not with {word[0]!r}", hint)
     if word.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", word):
         raise WordError(f"must begin with a program; {shown(word)} is a directory", example)
     if "=" in word:
-        raise WordError(f"must begin with a program, not with {shown(word)}", "variables belong in environment")
+        raise WordError("must begin with a program, not with an assignment", "variables belong in environment")
     if word in _BUILTINS:
         raise WordError(f"must begin with a program; {word!r} is a word of the shell", "write a script: sh start.sh")
     if "/" in word and not word.startswith("/"):
-        raise WordError(f"must begin with a program's name or its whole path, not {shown(word)}", _runner(*words))
+        raise WordError(f"must begin with a program's name or its whole path, not {shown(word)}", _runner(word, rest))
 
 
-def _runner(program: str, *arguments: str) -> str:
+def _runner(program: str, rest: str) -> str:
     """Return how a program beside the application is started."""
     if program.startswith("~"):
         return "the application has no home directory: write the whole path"
     bare = program.removeprefix("./")
     runner = _RUNNERS.get(bare.rpartition(".")[2], "env")
-    return f"write {shlex.join((runner, program if runner == 'env' else bare, *arguments))}"
+    return f"write {runner} {program if runner == 'env' else bare}{rest}"
 
 
 def size(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
