@@ -3,6 +3,7 @@
 import json
 import time
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -258,7 +259,22 @@ def test_damaged_wal_is_a_warning_that_holds_up_no_gate() -> None:
 def test_a_repository_that_cannot_be_listed_is_not_spared_its_restore_test() -> None:
     errors = {1: "no valid backups", 2: "timed out after 15 s"}
     found = [listing.Listing("shop", number, 0, error=error) for number, error in errors.items()]
-    assert restore_test.testable([*found, listing.Listing("shop", 3, 0, backups=[{}])]) == ["2", "3"]
+    assert restore_test.testable([*found, listing.Listing("shop", 3, 0, backups=[{}])]) == [2, 3]
+
+
+def test_a_restore_test_stays_with_its_repository_when_numbers_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = tmp_path / "pgbackrest.conf"
+    for module in (listing, restore_test):
+        monkeypatch.setattr(module, "DATABASES", config)
+    monkeypatch.setattr(restore_test, "restore_and_read", lambda *_: "all read")
+    config.write_text("[global]\nrepo1-host=10.0.0.3\n")
+    tests = restore_test.run_next("shop", [listing.Listing("shop", 1, 0, backups=[{}])], {})
+    monkeypatch.setattr(listing, "read_restore_tests", lambda: {"shop": tests})
+    monkeypatch.setattr(listing, "info", lambda *_: [])
+    config.write_text("[global]\nrepo1-s3-bucket=new\nrepo2-host=10.0.0.3\n")
+    assert [bool(listing.list_repository(config, "shop", number).proven) for number in (1, 2)] == [False, True]
 
 
 @pytest.mark.parametrize(

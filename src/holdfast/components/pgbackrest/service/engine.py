@@ -81,8 +81,14 @@ def reachable_settings(path: Path, stanza: str) -> configparser.ConfigParser:
     return found
 
 
+def identity(path: Path, number: int) -> str:
+    """Return a name that stays with a repository. Its number passes to another one when the cluster file changes."""
+    found, options = settings(path), ("host", "s3-endpoint", "s3-bucket", "sftp-host", "path")
+    return " ".join(filter(None, (found.get("global", f"repo{number}-{each}", fallback="") for each in options)))
+
+
 def read_restore_tests() -> dict[str, dict[str, RestoreTest]]:
-    """Return the last restore tests on this host, by stanza and number of the repository."""
+    """Return the last restore tests on this host, by stanza and `identity` of the repository."""
     return records.read_or(dict[str, dict[str, RestoreTest]], RESTORE_TESTS, {})
 
 

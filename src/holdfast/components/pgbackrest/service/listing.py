@@ -17,6 +17,7 @@ from .engine import (
     STANZA_TIMEOUT_S,
     Info,
     current_backups,
+    identity,
     info,
     leads,
     newest_end,
@@ -62,7 +63,7 @@ def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]
 def list_repository(path: Path, stanza: str, number: int, thorough: bool = False) -> Listing:
     """Return what one repository has of one database. ``thorough``: a leader also checks that new WAL arrives."""
     tests = read_restore_tests().get(stanza, {}) if path in (DATABASES, OWN) else {}
-    listing = Listing(stanza, number, tests.get(str(number), RestoreTest()).proven)
+    listing = Listing(stanza, number, tests.get(identity(path, number), RestoreTest()).proven)
     try:
         found = info(path, stanza, number)
         made = current_backups(found)

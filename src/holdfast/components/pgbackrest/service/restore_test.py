@@ -2,7 +2,6 @@
 
 import json
 import time
-from functools import partial
 
 from holdfast.host import records, restore_tests
 from holdfast.host.errors import Failed
@@ -11,7 +10,7 @@ from holdfast.host.restored_copies import run
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import utc
 
-from .engine import DATABASES, RESTORE_TESTS, Info, leads, newest_end, read_restore_tests, settings
+from .engine import DATABASES, RESTORE_TESTS, Info, identity, leads, newest_end, read_restore_tests, settings
 from .listing import EMPTY, Listing, list_repositories, list_repository
 from .restored_copy import copy_of, databases, restore_into
 
@@ -34,27 +33,33 @@ def run_restore_tests() -> None:
             print(f"{stanza}: {restore_tests.ON_LEADER}")
             continue
         found = [each for each in list_repositories() if each.stanza == stanza]
-        # The failure of a repository that has left the cluster file would be reported for ever.
-        known = {str(each.repository) for each in found}
-        earlier = {number: each for number, each in tests.get(stanza, {}).items() if number in known}
-        tests[stanza] = restore_tests.run_next(testable(found), earlier, partial(restore_and_read, stanza))
+        tests[stanza] = run_next(stanza, found, tests.get(stanza, {}))
         records.write(RESTORE_TESTS, tests)
     restore_tests.report(results(), begun)
 
 
-def testable(found: list[Listing]) -> list[str]:
+def run_next(stanza: str, found: list[Listing], earlier: dict[str, RestoreTest]) -> dict[str, RestoreTest]:
+    """Test the repository whose turn it is; return the last test of each, by its `identity`."""
+    numbers = {identity(DATABASES, each.repository): each.repository for each in found}
+    # The failure of a repository that has left the cluster file would be reported for ever.
+    kept = {name: each for name, each in earlier.items() if name in numbers}
+    names = [name for name, number in numbers.items() if number in testable(found)]
+    return restore_tests.run_next(names, kept, lambda name: restore_and_read(stanza, numbers[name]))
+
+
+def testable(found: list[Listing]) -> list[int]:
     """Return the repositories that take turns. One that cannot be listed does too, and fails: it may have backups."""
-    return [str(each.repository) for each in found if each.backups or each.error not in EMPTY]
+    return [each.repository for each in found if each.backups or each.error not in EMPTY]
 
 
-def restore_and_read(stanza: str, number: str) -> str:
+def restore_and_read(stanza: str, number: int) -> str:
     """Restore a repository's newest state, read all of it, and say what was there. Raises Failed."""
     committed = last_commit(stanza)
-    backups = wait_for_wal(stanza, int(number), committed).backups
+    backups = wait_for_wal(stanza, number, committed).backups
     database = databases()[stanza]
     questions = [word for pair in database.questions.items() for word in pair]
     with copy_of(stanza, "proof").temporary(backups[-1]["info"]["size"]) as folder:
-        restore_into(folder, stanza, "latest", "--repo", number)
+        restore_into(folder, stanza, "latest", "--repo", str(number))
         found = json.loads(run(database.program, "check", str(folder), *questions))
     until = restored_until(found["until"], backups)
     if until < committed:
