@@ -105,6 +105,7 @@ def test_a_cluster_can_be_ready() -> None:
         ("backups", [replace(STORED, proven=OLD)], "restore open"),
         ("backups", [replace(STORED, proven=None), replace(STORED, place="c")], "restore open"),
         ("expected_backups", {"database", "files of app on a"}, "backup unknown, restore unknown"),
+        ("expected_backups", set(), "backup open, restore open"),
         ("canaries", [], "ransomware unknown"),
         ("canaries", [Canary(PLACE, "a", Verdict.UNKNOWN, "silent")], "ransomware unknown"),
         ("canaries", [Canary(PLACE, "a", Verdict.DELETABLE, "gone")], "ransomware open"),
@@ -134,6 +135,8 @@ def test_health_includes_warnings(reading: Reading, expected: str) -> None:
     [
         ("alert test", {"result": "failed: refused"}, "alerts open"),
         ("mail test", {"digest": "another design"}, "mail open"),
+        ("apply", {"begun": (NOW + timedelta(minutes=1)).isoformat()}, "alerts open, mail open, audit open"),
+        ("apply", {"begun": (NOW - timedelta(minutes=1)).isoformat()}, ""),
         ("audit", {}, "audit unknown"),
         ("audit", {"results": CLEAN | {"unknown": [{"why": "no lists"}]}}, "audit unknown"),
         ("audit", {"results": CLEAN | {"findings": [{"severity": "medium", "what": "a port"}]}}, "audit open"),
@@ -143,6 +146,10 @@ def test_health_includes_warnings(reading: Reading, expected: str) -> None:
 )
 def test_the_last_run_counts(command: str, changed: dict[str, Any], expected: str) -> None:
     assert left(with_subject(records=(*ready().subject.records, record(command, **changed)))) == expected
+
+
+def test_one_key_under_two_names_is_one_operator() -> None:
+    assert "operators open" in left(with_subject(design=design(TEXT.replace(f"{KEY}b", f"{KEY}a"))))
 
 
 def test_old_runs_do_not_count() -> None:

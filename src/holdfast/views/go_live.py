@@ -12,7 +12,7 @@ from holdfast.audit import tls
 from holdfast.audit.result import Severity
 from holdfast.design import cluster_status
 from holdfast.drills.record import Verdict
-from holdfast.model import canary
+from holdfast.model import canary, ssh_keys
 from holdfast.model.backup import Backups
 from holdfast.model.backup_status import OVERDUE_AFTER_S
 from holdfast.model.errors import KnownError
@@ -89,8 +89,8 @@ def _patching(facts: Facts) -> Outcome:
 
 
 def _operators(facts: Facts) -> Outcome:
-    count = len(facts.subject.spec.ssh.operators)
-    return _require(count > 1, f"the file lists {counted(count, 'operator')}")
+    count = len({key for key in facts.subject.spec.ssh.operators.values() if not ssh_keys.weakness(key)})
+    return _require(count > 1, f"the file lists {counted(count, 'operator')} with a sound key of their own")
 
 
 def _heartbeat(facts: Facts) -> Outcome:
@@ -130,6 +130,8 @@ def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
     if not facts.subject.offsite:
         return _NO_STORAGE
     faults, doubts, expected = list[str](), list[str](), facts.expected_backups()
+    if not expected:
+        return Outcome(Result.OPEN, "nothing is backed up: the file names no database, and no folder under files")
     for place in facts.subject.offsite:
         found = [each for each in facts.backups() if each.place == place and each.database in expected]
         faults += [f"{each.database} on {place}: {why}" for each in found if (why := fault(each))]
@@ -175,7 +177,9 @@ def _tested(facts: Facts, command: str, judge: Callable[[Record], Outcome] = lam
         return Outcome(Result.OPEN, f"holdfast {command} has not run within {MAX_AGE.days} days")
     if last.run.result != "done":
         return Outcome(Result.OPEN, f"holdfast {command} did not pass: see holdfast history {last.run.id}")
-    if last.run.digest != facts.subject.design.digest:
+    # The digest is that of the file. It may not have been applied then, and it covers no password or webhook.
+    applied_since = any(each.run.verb == "apply" and each.run.begun > last.run.begun for each in _recent(facts))
+    if applied_since or last.run.digest != facts.subject.design.digest:
         return Outcome(Result.OPEN, f"the cluster has changed since holdfast {command} ran on {last.day}")
     return judge(last)
 
