@@ -34,6 +34,12 @@ PUBLIC, SHORT = (
 FILES = {
     **dict.fromkeys(("site/main.py", "site/a.sh", "site/public/index.php", "blog/wp-config.php", "empty"), ""),
     **dict.fromkeys(("token", "keys/id_rsa", ".ssh/config"), "c2VjcmV0=\n"),
+    "laptop/main.py": "",
+    "laptop/.env": 'APP_ENV=dev\nAPP_DEBUG="true"\nDB_PASSWORD=hunter2\n',
+    "laptop/.env.local": "APP_ENV=prod\n",
+    "http.url": "http://example.org/hunter2\n",
+    "https.url": "https://example.org/hunter2\n",
+    "local.url": "http://me:hunter2@127.0.0.1:9000/\n",
     "named": "TOKEN=abc\n",
     "tsig": 'key "a" {\n algorithm hmac-sha256;\n secret "c2VjcmV0";\n};\n',
     "id": KEY.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode(),

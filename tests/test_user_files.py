@@ -34,12 +34,16 @@ def key_pem(key: ec.EllipticCurvePrivateKey, lock: KeySerializationEncryption | 
 
 
 def certificate(
-    key: ec.EllipticCurvePrivateKey, name: str = "shop.example.org", begin_d: int = -1, end_d: int = 90
+    key: ec.EllipticCurvePrivateKey,
+    name: str = "shop.example.org",
+    begin_d: int = -1,
+    end_d: int = 90,
+    by: str = "ca",
 ) -> bytes:
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "x")])
+    issuer, subject = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, each)]) for each in (by, "self"))
     now = datetime.now(UTC)
     made = (
-        x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number())
+        x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())
         .not_valid_before(now + timedelta(days=begin_d))
         .not_valid_after(now + timedelta(days=end_d))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
@@ -73,6 +77,14 @@ def test_a_certificate_must_have_the_names_of_all_sites(file: Path) -> None:
     file.write_text(TEXT.replace("source: src", "source: src, domains: [shop.example.org, news.example.org]"))
     (finding,) = weaknesses(file, load(file))
     assert finding.what.startswith("the certificate is for shop.example.org, not for news.example.org")
+
+
+def test_a_self_signed_certificate_is_fine_only_behind_a_load_balancer(file: Path) -> None:
+    (file.parent / "crt").write_bytes(certificate(OWN, by="self"))
+    (finding,) = weaknesses(file, load(file))
+    assert "self-signed" in finding.what
+    file.write_text(TEXT.replace("vip: 192.0.2.100", "trusted_proxies: [192.0.2.5]"))
+    assert weaknesses(file, load(file)) == ()
 
 
 def test_a_good_certificate_is_fine(file: Path) -> None:

@@ -1,7 +1,7 @@
 """Weaknesses that belong to no engine: addresses, logins, promises, and secrets or packages in any layer."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
 from holdfast.design.plain_secrets import has_secret, is_secret
@@ -80,6 +80,16 @@ def general_weaknesses(spec: Spec, components: Mapping[str, Component]) -> Itera
             yield from _secret(layer, path, text, where)
             if path[-1] in ("package", "packages", "build_packages"):
                 yield from _package(text, where, components)
+
+
+def unknown_time_zones(spec: Spec, known: Collection[str]) -> Iterator[Finding]:
+    """Yield names such as Europe/Munich in schedules, variables and parameters; none if no zone is ``known``."""
+    for layer in spec.layers.values() if known else ():
+        for path, text in _texts(layer.options.model_dump(exclude_defaults=True)):
+            zone = re.search(r"(?i)(?<!\S)[a-z]+/\S+$", text)
+            if zone and re.fullmatch(r"(?i)at|tz|.*time[_-]?zone", path[-1]) and zone[0] not in known:
+                where = ".".join(("layers", layer.written, *path))
+                yield Finding(f"no time zone is called {zone[0]}", where, "timedatectl list-timezones lists them")
 
 
 def _texts(value: object, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], str]]:

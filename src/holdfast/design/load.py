@@ -14,11 +14,13 @@ from hashlib import file_digest, sha256
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
+from zoneinfo import available_timezones
 
 from holdfast.components import registry
 from holdfast.design.design import weaknesses as spec_weaknesses
 from holdfast.design.errors import Located, SourceError, SpecError, did_you_mean, nearest
 from holdfast.design.explain import Setting, settings
+from holdfast.design.general_weaknesses import unknown_time_zones
 from holdfast.design.parse import given, located, parse
 from holdfast.design.user_files import judged, login_key_findings, misplaced_source
 from holdfast.design.validation_messages import where
@@ -94,7 +96,7 @@ def release_of(file: Path, spec: Spec, source: Source) -> str:
 def weaknesses(path: Path, spec: Spec, components: Components = None) -> tuple[Finding, ...]:
     """Return the weaknesses of a loaded spec, those of the files that it names included."""
     named = (each for each in _named_files(path, spec, components) if isinstance(each, Finding))
-    return (*spec_weaknesses(spec, components), *named)
+    return (*spec_weaknesses(spec, components), *named, *unknown_time_zones(spec, available_timezones()))
 
 
 def explain(path: Path, components: Components = None) -> tuple[Setting, ...]:
@@ -193,10 +195,6 @@ def _named_files(path: Path, spec: Spec, components: Components) -> Iterator[Pro
     known = registry() if components is None else components
     yield from judged(spec, known, lambda name: small_text(path.parent / name), datetime.now(UTC))
     yield from _login(path, spec)
-    yield from _shared_folders(path, spec)
-
-
-def _shared_folders(path: Path, spec: Spec) -> Iterator[Finding]:
     for source in spec.sources.values():
         if _ELSEWHERE not in source.path:
             yield from misplaced_source(source, (path.parent / source.path).resolve(), path.resolve())

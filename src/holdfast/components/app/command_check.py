@@ -101,6 +101,8 @@ _CALENDAR = re.compile(
     rf"|({_DAY}((,|\.\.|-){_DAY})*,? )?({_DATE} )?({_TIME} )?)((UTC|GMT|[CEMW]ET|[a-z]+/\S+) )?",
     re.IGNORECASE,
 )
+# systemd accepts these dates, and waits for ever.
+_NO_SUCH_DAY = re.compile(r"(^|[ -])(0?2-3[01]|(0?[469]|11)-31)( |$)")
 
 
 def commands(options: AppOptions) -> dict[str, str]:
@@ -136,3 +138,6 @@ def command_weaknesses(layer: Layer) -> Iterator[Finding]:
             yield Finding(
                 what, f"{where}.schedule.{name}.at", 'write a time such as "03:00", "Mon 08:00" or "*:0/15"'
             )
+        elif _NO_SUCH_DAY.search(job.at):
+            what = "that month has no such day: the job would never run"
+            yield Finding(what, f"{where}.schedule.{name}.at", 'for the last day of a month, write ~1, as in "02~1"')

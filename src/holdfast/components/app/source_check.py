@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from holdfast.components.app.command_check import commands
 from holdfast.components.app.site_check import site_weaknesses
 from holdfast.components.app.spec import AppOptions
-from holdfast.components.app.weaknesses import LOCAL_SESSIONS, session_remedy
+from holdfast.components.app.weaknesses import LOCAL_SESSIONS, is_for_development, session_remedy
 from holdfast.model.fields import shown
 from holdfast.model.spec import Finding, Layer, Spec
 from holdfast.model.tree import Tree
@@ -36,6 +36,7 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
     if key := next(filter(_LOGIN_KEY.fullmatch, tree.names), ""):
         what = f"every release takes the private key {shown(key)} to the servers"
         yield Finding(what, f"{where}.source", "move it out of the application's folder")
+    yield from _dotenv(options, tree, f"{where}.source")
     # A build may make any file.
     if options.php and not options.build:
         yield from _document_root(options, tree, f"{where}.php")
@@ -44,6 +45,15 @@ def source_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]
             if (found := _SCRIPT.match(line)) and not tree.may_have(posixpath.normpath(found[1])):
                 what = f"{shown(options.source)} has no file {found[1]}"
                 yield Finding(what, f"{where}.{option}", "give the script's path within that folder")
+
+
+def _dotenv(options: AppOptions, tree: Tree, where: str) -> Iterator[Finding]:
+    """Yield debug modes in a developer's .env: a release includes it, whatever .gitignore says."""
+    text = "\n".join(tree.read(name) for name in (".env", ".env.local") if name in tree.names)
+    for name, value in dict(re.findall(r"""(?m)^(?:export )?(\w+)=["']?(\w*)""", text)).items():
+        if name not in options.environment and is_for_development(name, value):
+            what = f".env sets {name} for development, and goes to the servers: error pages may show secrets"
+            yield Finding(what, where, f"give {name} its production value under environment")
 
 
 def _document_root(options: AppOptions, tree: Tree, where: str) -> Iterator[Finding]:

@@ -73,6 +73,12 @@ def weaknesses(spec: Spec, layer: Layer) -> tuple[Finding, ...]:
     return (*running, *files, *_alone(spec, layer), *_moving(layer), *_unasked(spec))
 
 
+def is_for_development(name: str, text: str) -> bool:
+    """Tell whether a variable switches on a framework's debug mode."""
+    patterns = (pattern for pattern, harm, _ in _VARIABLES if harm == _DEVELOPMENT)
+    return any(re.fullmatch(each, f"{name}={text}", re.IGNORECASE) for each in patterns)
+
+
 def session_remedy(spec: Spec, layer: Layer) -> str:
     """Say how all hosts of a PHP site come to share its sessions; "" if they do."""
     if len(layer.hosts) < 2 or caches(spec, layer):

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
 from holdfast.model.domains import covers
-from holdfast.model.spec import Finding, Layer, Problem
+from holdfast.model.spec import EntryOptions, Finding, Layer, Problem
 
 # Long enough to get a new one.
 SOON = timedelta(days=30)
@@ -29,8 +29,9 @@ def faults(
     if isinstance(own, rsa.RSAPublicKey) and own.key_size < RSA_BITS_MIN:
         message = f"the certificate's key has {own.key_size} bits: TLS needs {RSA_BITS_MIN} or more"
         return (_wrong(layer, "certificate", message, "get one for a new key"),)
-    wrong = _key(chain, texts["key"], layer)
-    return (wrong,) if wrong else (*_time(chain[0], layer, now), *_names(chain[0], layer, wanted))
+    if wrong := _key(chain, texts["key"], layer):
+        return (wrong,)
+    return (*_time(chain[0], layer, now), *_names(chain[0], layer, wanted), *_issuer(chain[0], layer))
 
 
 def _wrong(layer: Layer, key: str, message: str, hint: str) -> Problem:
@@ -80,6 +81,13 @@ def _time(certificate: x509.Certificate, layer: Layer, now: datetime) -> Iterato
     else:
         return
     yield Finding(what, f"layers.{layer.name}.certificate", "replace the file, and run apply")
+
+
+def _issuer(certificate: x509.Certificate, layer: Layer) -> Iterator[Finding]:
+    # A load balancer may show visitors a certificate of its own.
+    if certificate.issuer == certificate.subject and not EntryOptions.of(layer).balanced:
+        what = "the certificate is self-signed: browsers refuse the site"
+        yield Finding(what, f"layers.{layer.name}.certificate", "get one from a CA, or use acme instead")
 
 
 def _names(certificate: x509.Certificate, layer: Layer, wanted: tuple[str, ...]) -> Iterator[Finding]:

@@ -1,6 +1,7 @@
 """Options of the backup layer, and what can be wrong with them."""
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
@@ -105,6 +106,10 @@ def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
     """Name copies that one failure takes together, or one thief; and repositories that lead an attacker to data."""
     every, where = repositories(spec, layer) if layer.hosts else (), f"layers.{layer.name}.to"
     yield from _short_lived(spec, layer)
+    for name, count in Counter(each.place for each in every).items():
+        if count > 1:
+            what = f"{count} repositories are called {name}: one of them may lack backups without anybody noticing"
+            yield Finding(what, where, "give each bucket a name of its own, and list an SFTP server once")
     for name, query in BackupOptions.of(layer).check.items():
         if not re.match(r"(?i)[\s(]*(select|with|table|values|show|--|/\*)", query):
             what = "this is not a query that reads rows, so it cannot show that a restore worked"

@@ -1,5 +1,6 @@
 """Options of the layer: the retention of metrics, and who is alerted; and what can be wrong with them."""
 
+import re
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Annotated
@@ -104,7 +105,7 @@ def check(spec: Spec, layer: Layer) -> Iterator[Problem]:
             yield Problem((*path, "mail"), "there is no server to send this mail", hint)
 
 
-def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:
+def examine(spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime) -> tuple[Problem | Finding, ...]:
     """Refuse files that hold no address of a website, and name those that hold more than their secret."""
     forms = {option: key_files.PASSWORD if option.endswith("password") else key_files.TOKEN for option in texts}
     wrong = tuple(
@@ -116,7 +117,22 @@ def examine(_spec: Spec, layer: Layer, texts: Mapping[str, str], _now: datetime)
         for option, text in texts.items()
         if not option.endswith("password") and not text.strip().startswith(("https://", "http://"))
     )
-    return wrong or key_files.malformed(layer, texts, forms)
+    return wrong or (*key_files.malformed(layer, texts, forms), *_weak_urls(spec, layer, texts))
+
+
+def _weak_urls(spec: Spec, layer: Layer, texts: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield URLs that others can read on the way, and a heartbeat that dies with the cluster. None is repeated."""
+    local = {"localhost", "127.0.0.1"}
+    own = {*local, spec.entry.vip, *spec.domains}
+    own |= {name for host in spec.hosts for name in (host.name, host.address, host.public)}
+    for option, text in texts.items():
+        if url := re.match(r"\s*(?P<scheme>https?)://([^/]*@)?(?P<host>[^/:?\s]+)", text):
+            where = f"layers.{layer.name}.{option}"
+            if option == "heartbeat" and url["host"] in own:
+                yield Finding("this address is in the cluster, and goes down with it", where, "use a service outside")
+            elif url["scheme"] == "http" and url["host"] not in local:
+                what = "this address is not encrypted: anybody on the way can read it, and send false messages"
+                yield Finding(what, where, "use https://")
 
 
 def weaknesses(spec: Spec, layer: Layer) -> Iterator[Finding]:
