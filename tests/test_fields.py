@@ -8,6 +8,7 @@ from holdfast.design.design import Design, make_design, weaknesses
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.design.render import rendered
+from holdfast.model.fields import shown
 from holdfast.model.member import Member
 from holdfast.model.parts import File, literal, put_values, value, values_in
 from holdfast.model.spec import Spec
@@ -246,3 +247,8 @@ def test_a_long_name_fits_the_certificate() -> None:
     made = make_design(read(text(f"server_name: {name}")))
     assert f"server_name {name};" in content(made, "nginx", "/etc/nginx/nginx.conf")
     assert all(len(each.common_name) <= 64 for each in made.certificates())
+
+
+@pytest.mark.parametrize("scheme", ["", "https://"])
+def test_a_message_never_repeats_the_password_of_a_url(scheme: str) -> None:
+    assert shown(f"{scheme}key:se/cret@s3.example.org") == f"'{scheme}key:…@s3.example.org'"

@@ -43,7 +43,8 @@ class WordError(ValueError):
 
 
 def shown(text: str) -> str:
-    """Return a text of the user in quotes, on one line and cut to 60 characters."""
+    """Return a text of the user in quotes, on one line and cut to 60 characters, without a URL's password."""
+    text = re.sub(r"(^|//)([^\s/:@]+):(?!//)\S+@", r"\1\2:…@", text)
     return repr(text if len(text) <= 60 else text[:57] + "...")
 
 
