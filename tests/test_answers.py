@@ -282,3 +282,13 @@ def test_traffic_at_the_peak_gets_no_assumed_peak_on_top() -> None:
     given = {"traffic": "80 req/s at peak"}
     assert (understood(given).peak, understood(given).unused) == (1, ())
     assert [understood(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [2, 3]
+
+
+def test_a_database_goes_to_the_application_that_it_names() -> None:
+    answers = understood({"software": "Nextcloud, Drupal", "database": "MySQL for Drupal, Postgres for Nextcloud"})
+    assert str(answers) == "Nextcloud with PostgreSQL, Drupal with MySQL"
+
+
+def test_no_room_is_planned_for_staging_that_cannot_work() -> None:
+    answers = understood({"extras": "staging, mail", "second_place": "standby"})
+    assert (in_words(answers, "extras"), answers.unused[0][0]) == ("mail", "extras")

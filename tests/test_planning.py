@@ -32,7 +32,7 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
     "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
     "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "software=WordPress (only if this runs elsewhere"),
-    "parts": (Exit.OK, "need 2 more", "PHP 8.4"),
+    "parts": (Exit.OK, "need 2 more", "PHP 8.4", "but not for a fire"),
     "school": (Exit.UNFIT, "need 2 more", "your budget is 250 EUR"),
     "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
     "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "waiting room"),
@@ -288,7 +288,7 @@ def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk)
         ("", "is unknown", "off-site"),
         ("(16 cores, 64 GB, 2 TB each)", "large enough", "off-site"),
         ("16 cores, 64 GB, 200 GB", "too small already", "disks"),
-        ("16 cores, 64 GB, 800 GB", "too small in about 20 months", "disks"),
+        ("16 cores, 64 GB, 800 GB", "too small in about 19 months", "disks"),
         ("2 cores, 2 GB, 2 TB", "yours are too small", "servers"),
     ],
 )
@@ -344,3 +344,8 @@ def test_a_rare_peak_stays_in_the_plan_with_the_price_between_peaks(desk: Desk) 
     for text in (printed, " ".join(desk.holdfast("describe")[1].split())):
         assert "60 requests a second" in text
         assert "Between peaks, 3 servers with 2 processors" in text
+
+
+@pytest.mark.slow
+def test_no_cdn_is_proposed_for_what_it_cannot_cache(desk: Desk) -> None:
+    assert "CDN" not in desk.holdfast("init", "-asoftware=Drupal,Nextcloud", "-abusiness=news", "-atraffic=50 rps")[1]

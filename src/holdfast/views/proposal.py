@@ -7,7 +7,7 @@ from math import isinf
 
 from rich.text import Text
 
-from holdfast.design.planning.alternatives import PLACE_S
+from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S, rebuild_s
 from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Size
 from holdfast.design.planning.propose import OFF_PEAK
@@ -84,6 +84,8 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
         yield from _existing(found.answers, cluster)
         if have > need:
             yield f"The plan uses only {need}: keep the rest as spares."
+            if costs.keys() & {"servers", "disks"}:
+                yield "A spare needs the same upgrade before it can step in. That is not in the price."
     if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and found.answers.hosting is Hosting.OWN:
         total = found.prices.money(60 * monthly)
         at_once = ", most of it at once" * ("servers" in costs)
@@ -140,14 +142,30 @@ def conditions(found: Proposal) -> Iterator[str]:
         yield f"These sizes and this price last for {months(found.answers.horizon_s)} only. Plan again before then."
     if found.cluster and not found.refusals and found.cluster.tight(found.answers):
         yield "A repair by hand meets your limit for outages with little margin. Rehearse it, or pay for failover."
+    if found.cluster and not found.refusals:
+        yield from _after_a_fire(found.answers)
+    if ("notes", found.answers.notes) in found.answers.unused:
+        yield f'The plan was not checked against your note, "{found.answers.notes}".'
     if found.load.bucket_gb:
         yield (
             "Uploads are in object storage, which your software must support. The price includes "
-            f"{found.load.bucket_gb:,.0f} GB there. Holdfast neither moves them nor backs them up: switch on "
-            "versioning, and copy the bucket to another provider."
+            f"{found.load.bucket_gb:,.0f} GB there, but no download fees, which can cost more. Holdfast neither "
+            "moves them nor backs them up: switch on versioning, and copy the bucket to another provider."
         )
         if found.answers.on_disk:
             yield f"The plan assumes that {found.answers.on_disk:.0%} stay on the servers, as working files."
+
+
+def _after_a_fire(answers: Answers) -> Iterator[str]:
+    """Keep the limit for a dead server from being taken for one that holds after a disaster."""
+    length_s, how = sum(rebuild_s(answers)), "restores the off-site backups, once there are new servers"
+    if answers.second_place is SecondPlace.STANDBY:
+        length_s, how = BY_HAND_S[answers.staff], "switches sites, which Holdfast never does by itself"
+    if answers.second_place is not SecondPlace.NONE and length_s > answers.outage_s:
+        yield (
+            f"Your limit of {amount(answers.outage_s)} is met for a dead server, but not for a fire. That takes "
+            f"about {amount(length_s)}: a person {how}."
+        )
 
 
 def open_points(found: Proposal, assumed: bool = True) -> list[str]:
@@ -192,7 +210,7 @@ def _needs(found: Proposal) -> Iterator[Line]:
     steps = " ".join(f"{figure} {meaning}" for figure, meaning in factors)
     result = f"{rounded(found.load.planned_per_s)} requests a second"
     yield say((f"For {found.answers}", "bold"))
-    yield say(f"Load: {traffic} {steps} = {result}.", indent=2, hang=2)
+    yield say(f"Load: {traffic} {steps} ≈ {result}.", indent=2, hang=2)
     keys = (key for key in found.answers.given if key not in FREE_TEXT)
     if read := "; ".join(f"{key}: {in_words(found.answers, key)}" for key in keys):
         yield say(f"Understood: {read}.", indent=2, hang=2)
@@ -207,7 +225,8 @@ def _alternatives(found: Proposal) -> Iterator[Line]:
     yield say(("Alternatives", "bold"), " (Holdfast builds the single server and the clusters)")
     yield from columns([*([Text(each, "dim") for each in head] for head in heads), *rows], indent=2)
     place = amount(PLACE_S[found.answers.hosting])
-    legend = f"Estimates; prices of {found.prices.date}. Downtime includes {place} a year without power or network."
+    legend = f"Estimates; prices of {found.prices.date}, without tax and traffic fees."
+    legend += f" Downtime includes {place} a year without power or network."
     counts = [sum(size.count for size in each.sizes) for each in found.alternatives if each.by_holdfast]
     legend += " More servers can cost less, because each is smaller." * (counts != sorted(counts))
     yield say((legend, "dim"), indent=2)
@@ -248,7 +267,10 @@ def _refusals(found: Proposal) -> Iterator[Line]:
     first = "No plan fits these answers, because" if found.cluster else "Holdfast does not fit you, because"
     for index, each in enumerate(found.refusals):
         yield say((f"{'Also,' if index else first} {each.because}.", "bold"))
-        if each.instead:
+        if each.instead not in ("", *(it.instead for it in found.refusals[:index])):
             yield say(each.instead, indent=2)
     if found.cluster:
         yield from _bill(found, found.cluster)
+        if "page_ms" not in found.answers.given and any(each.need.processors > 2 for each in found.cluster.sizes):
+            guess = f"These sizes rest on a guess of {found.answers.page_ms:g} ms of processor time per request."
+            yield say(f"{guess} If you measure less, give that as `page_ms`.", indent=2, hang=2)

@@ -106,10 +106,15 @@ def _alone(answers: Answers, standby: bool) -> tuple[int, float, Loss | None, st
     """Return the same for a single server."""
     if standby:
         return 0, BY_HAND_S[answers.staff], Loss.SECONDS, "A dead server, by a switch of sites."
-    load = load_of(answers)
-    times_s = BY_HAND_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
+    times_s = rebuild_s(answers)
     loses = None if answers.second_place is SecondPlace.NONE else Loss.HOUR
     return 0, sum(times_s), loses, _REBUILT.format(*map(amount, times_s))
+
+
+def rebuild_s(answers: Answers) -> tuple[float, float, float]:
+    """Return how long it takes until a person starts, to set up servers, and to restore off-site backups."""
+    load = load_of(answers)
+    return BY_HAND_S[answers.staff], REBUILD_S, RESTORE_GB_S * (load.data_gb + load.uploads_gb)
 
 
 @cache

@@ -29,7 +29,7 @@ class Extra(Choice):
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
     MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
-    CRON = "cron", ": scheduled jobs"
+    CRON = "cron", ": scheduled jobs, nightly"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
     NONE = "none", ": no, nothing"
@@ -72,7 +72,7 @@ class Hosting(Choice):
     )
     VPS = "VPS", "rented servers with local disks and public addresses only: dedicated"
     HYPERSCALER = "hyperscaler", "Amazon, Microsoft or Google: AWS, Azure, Google Cloud, GCP"
-    OWN = "own", "your hardware: donated, on premises, on-prem, in-house, server room, colocation, Proxmox, VMware"
+    OWN = "own", "yours: donated, on premises, on-prem, in-house, office, server room, colocation, Proxmox, VMware"
     SHARED = "shared", "web space without root access: shared hosting"
 
     @property

@@ -9,7 +9,17 @@ from statistics import mean
 from typing import Any
 
 from holdfast.design.planning import software
-from holdfast.design.planning.answers import Answers, App, Business, Extra, Hosting, Loss, Storage, Traffic
+from holdfast.design.planning.answers import (
+    Answers,
+    App,
+    Business,
+    Extra,
+    Hosting,
+    Loss,
+    SecondPlace,
+    Storage,
+    Traffic,
+)
 from holdfast.design.planning.choices import Pick, named, pick, picks
 from holdfast.design.planning.parsers import Multiple, hardware, quantity
 from holdfast.design.planning.questions import QUESTIONS, SEVERAL
@@ -89,7 +99,7 @@ def understood(given: Mapping[str, str]) -> Answers:
         if isinstance(times := found[key + question.unit], Multiple):
             years = found["horizon_s"] / YEAR_S
             found[f"{key}_gb"] = found[key.replace("growth", "gb")] * (times**years - 1) / years
-    apps = tuple(_apps(found.pop("software"), [each.choice for each in found.pop("database")]))
+    apps = tuple(_apps(found.pop("software"), found.pop("database")))
     rush = found["peak"] if isinstance(found["peak"], Traffic) else None
     if rush:
         busiest, usual = (busy_per_s(each, found["business"]) for each in (rush, found["traffic"]))
@@ -101,14 +111,22 @@ def understood(given: Mapping[str, str]) -> Answers:
         unused.append(("peak", f"{rush}, which is no more than the usual traffic"))
     if Extra.QUEUE in answers.extras and all(each.software.fixed for each in apps):
         unused.append(("extras", "queue, which these applications do not need"))
+    contained = all(each.software is software.CONTAINER for each in apps)
+    if Extra.STAGING in answers.extras and (contained or answers.second_place is SecondPlace.STANDBY):
+        unused.append(("extras", "staging, which does not work with two sites or containers: use a lab instead"))
+        answers = replace(answers, extras=tuple(it for it in answers.extras if it != Extra.STAGING) or (Extra.NONE,))
     if not answers.databases:
         unused += [(key, given[key]) for key in ("data", "data_growth") if key in given]
         answers = replace(answers, data_gb=0.0, data_growth_gb=0.0)
     return replace(answers, unused=tuple(unused))
 
 
-def _apps(chosen: Sequence[Pick], databases: list[software.Database]) -> Iterator[App]:
+def _apps(chosen: Sequence[Pick], picked: Sequence[Pick]) -> Iterator[App]:
     """Give each application its database. The answer may name or skip those that have no choice."""
+    # "MySQL for Drupal" counts wherever it stands.
+    apps = {plain(each.name): at for at, each in enumerate(chosen)}
+    places = [next((apps[name] for name in apps if name in it.rest), at) for at, it in enumerate(picked)]
+    databases = [picked[at].choice for at in sorted(range(len(picked)), key=places.__getitem__)]
     free = [each.name for each in chosen if not each.choice.fixed]
     for each in chosen:
         if each.choice.fixed and len(databases) > len(free) and each.choice.database in databases:

@@ -82,14 +82,16 @@ OLD_PHP = Software("old PHP", 100, "php", MYSQL, advice=_OLD)
 OTHER = Software("other", 100, worker_gb=1.0, advice=_OTHER)
 PHP = Software("PHP", 100, "php", MYSQL, advice=_PHP)
 CONTAINER = Software("container", sample="container", advice=_IMAGE)
+# Products whose pages are mostly the same for every visitor.
+CACHEABLE = ("WordPress", "Drupal", "Joomla", "TYPO3", "MediaWiki")
 SOFTWARE = {
     WORDPRESS: "",
     WOOCOMMERCE: ": WordPress with WooCommerce",
-    PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo",
+    PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo, phpBB",
     Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
-    Software("Python"): ": Django, Flask, FastAPI",
-    Software("Node.js", 20, "node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt",
+    Software("Python"): ": Django, Flask, FastAPI, Wagtail",
+    Software("Node.js", 20, "node"): ": Node, NodeJS, Express, Next.js, NestJS, Nuxt, Strapi",
     Software("Rails", 80, worker_gb=0.75, advice=_UNTRIED.format("your own Rails code")): ": Ruby, Ruby on Rails",
     Software("Java", 30, worker_gb=1.0, advice=_UNTRIED.format("Java")): ": Spring Boot, Tomcat, Kotlin",
     Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
@@ -116,7 +118,7 @@ SOFTWARE = {
         "appliance",
         unfit="your software ({}) runs as a single instance, or brings its own database and services",
         advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
-    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins",
+    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse",
 }
 
 

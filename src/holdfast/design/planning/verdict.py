@@ -151,7 +151,8 @@ def savings(found: Proposal) -> Iterator[Change]:
         words = "put a waiting room in front that admits a quarter of the rush at a time"
         admitted = replace(answers.rush, count=ceil(answers.rush.count / 4))
         yield Change(words, {"peak": f"{admitted} (only if a waiting room holds back the rest of {answers.rush})"})
-    if answers.hosted and answers.business is Business.SITE and "page_ms" not in answers.given:
+    cacheable = all(each.name in software.CACHEABLE or each.software.sample == "static" for each in answers.apps)
+    if cacheable and answers.business is Business.SITE and "page_ms" not in answers.given:
         words = "have a CDN serve four pages in five"
         yield Change(words, {"page_ms": f"{answers.page_ms / 4:.1f} (only if you {words})"})
     if found.load.uploads_gb > MUCH_DATA_GB:

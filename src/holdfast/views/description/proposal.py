@@ -53,7 +53,7 @@ def capacity(proposal: Proposal) -> Iterator[str]:
     today, planned = (_share(each / most) for each in (found.today_per_s, found.planned_per_s))
     yield (
         f"**Headroom.** The cluster can take about {rounded(most)} requests a second{limit}. Today's peak uses "
-        f"{today} of that, and the planned peak {planned}. Holdfast has not checked the size of your servers."
+        f"{today} of that, and the planned peak {planned}. No server was measured for this."
     )
     largest = weakest.server.processors == max(each.processors for each in proposal.prices.servers)
     how = "There is no larger server in the price table, so plan again" if largest else "Move to larger servers"
