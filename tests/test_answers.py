@@ -108,6 +108,8 @@ UNDERSTOOD = {
     "loss: cannot lose a sold ticket": "none",
     "traffic: 25 people all day": "25 users at once",
     "hosting: Hetzner dedicated": "VPS",
+    "loss: no booking may be lost": "none",
+    "software: Omeka S (PHP)": "PHP",
     "data: 6 GB and 500 MB": "6.5 GB",
     "horizon: half a year": "6 months",
 }
@@ -115,6 +117,7 @@ UNUSED = {
     "software: WordPress and a Node API": "api",
     "software: Django in Docker": "Django",
     "business: city library": "city",
+    "loss: scans must never be lost": "scans must … be lost",
     "business: funeral home": "funeral home",
     "database: MySQL 8": "MySQL 8",
     "extras: mail, PDF export": "pdf export",

@@ -288,7 +288,7 @@ def test_a_remedy_takes_its_condition_into_the_plan_and_the_document(desk: Desk)
         ("", "is unknown", "off-site"),
         ("(16 cores, 64 GB, 2 TB each)", "large enough", "off-site"),
         ("16 cores, 64 GB, 200 GB", "too small already", "disks"),
-        ("16 cores, 64 GB, 800 GB", "too small in about 19 months", "disks"),
+        ("16 cores, 64 GB, 800 GB", "too small in about 18 months", "disks"),
         ("2 cores, 2 GB, 2 TB", "yours are too small", "servers"),
     ],
 )

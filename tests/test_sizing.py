@@ -55,12 +55,11 @@ def test_only_disks_that_are_bought_are_planned_for_three_years() -> None:
 
 
 @pytest.mark.slow
-def test_only_the_servers_that_keep_backups_get_new_disks_for_them() -> None:
-    # Each server stores about 1,290 GB, and two of them 750 GB of backups more.
+def test_every_disk_that_the_plan_asks_for_is_in_the_price() -> None:
     given = {"hosting": "own", "existing": "3 with 16 cores, 64 GB, 2 TB", "data": "500 GB", "data_growth": "none"}
     found = propose(understood(given), PRICES, "own")[0].cluster
     assert found
-    assert dict(found.costs)["disks"] == pytest.approx(2 * found.sizes[0].disk_gb * PRICES.own_disk_gb, abs=1)
+    assert dict(found.costs)["disks"] == pytest.approx(3 * found.sizes[0].disk_gb * PRICES.own_disk_gb, abs=1)
 
 
 @pytest.mark.slow

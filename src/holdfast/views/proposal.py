@@ -13,8 +13,7 @@ from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Siz
 from holdfast.design.planning.propose import OFF_PEAK
 from holdfast.design.planning.questions import QUESTIONS
 from holdfast.design.planning.reading import assumptions, in_words
-from holdfast.design.planning.size import DISK_FULL
-from holdfast.design.planning.units import MONTH_S, YEAR_S, amount, months, rounded
+from holdfast.design.planning.units import MONTH_S, amount, months, rounded
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.text import capital, counted, joined, unique
 
@@ -99,7 +98,7 @@ def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
             yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
         elif not has.runs(need):
             yield f"With {has}, yours are too small: it takes {need}. New ones are in the price; an upgrade may do."
-        elif size.filled_gb[0] > has.disk_gb * DISK_FULL:
+        elif size.disk_gb > has.disk_gb:
             yield _outgrown(answers, size, has.disk_gb)
         else:
             yield f"Your hardware is large enough: it takes {need}."
@@ -107,13 +106,13 @@ def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
 
 def _outgrown(answers: Answers, size: Size, disk_gb: float) -> str:
     """Say how long existing disks last, if data grows evenly."""
-    room_gb = disk_gb * DISK_FULL - size.today_gb
-    lasts_s = answers.horizon_s * room_gb / (size.filled_gb[0] - size.today_gb) if room_gb > 0 else 0
+    room_gb = disk_gb - size.today_gb
+    lasts_s = answers.horizon_s * room_gb / (size.disk_gb - size.today_gb) if room_gb > 0 else 0
     when = f"in about {months(lasts_s)}" if lasts_s >= MONTH_S else "almost at once" if lasts_s else "already"
     guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
     return (
         f"Your disks of {disk_gb:,g} GB are too small {when}. With backups and room to work, a server needs "
-        f"{rounded(size.today_gb / DISK_FULL)} GB today and {size.disk_gb:,} GB in {months(answers.horizon_s)}"
+        f"{rounded(size.today_gb)} GB today and {size.disk_gb:,} GB in {months(answers.horizon_s)}"
         f"{', at an assumed growth' * guessed}. The price includes new disks of that size."
     )
 
@@ -138,7 +137,7 @@ def conditions(found: Proposal) -> Iterator[str]:
         needed.append(f"{CONDITION}you rent OpenSearch, which Magento requires")
     if needed:
         yield f"This plan holds {joined(needed)}. Any cost of that comes on top."
-    if found.answers.horizon_s < YEAR_S:
+    if "horizon" in found.answers.given:
         yield f"These sizes and this price last for {months(found.answers.horizon_s)} only. Plan again before then."
     if found.cluster and not found.refusals and found.cluster.tight(found.answers):
         yield "A repair by hand meets your limit for outages with little margin. Rehearse it, or pay for failover."
@@ -184,16 +183,21 @@ def open_points(found: Proposal, assumed: bool = True) -> list[str]:
         "Assumed, so confirm or correct": (f"{key}: {value}" for key, value in assumptions(answers) if assumed),
     }
     lists = [f"{what}: {words}." for what, each in points.items() if (words := "; ".join(each))]
-    return [*lists, *(_guesses(answers) if found.cluster else ())]
+    return [*lists, *(_guesses(answers, found.cluster) if found.cluster else ())]
 
 
-def _guesses(answers: Answers) -> Iterator[str]:
+def _guesses(answers: Answers, cluster: Alternative) -> Iterator[str]:
     apps = [each for each in answers.apps if not each.software.fixed]
     if names := unique(each.name.replace("other", "your software") for each in apps):
         yield (
             f"The folders, memory and speed of {joined(names)} are guesses, and the first cluster file runs a sample "
             "instead. Try your own code in a lab before you buy."
         )
+        if cluster.sizes[0].count > 1:
+            yield (
+                "Can each application run on several servers at once? The plan depends on it. If it keeps "
+                "sessions, timers or an index in its own process, change that, or do without failover."
+            )
     if names := unique(each.name for each in apps if each.layout.cron):
         yield f"Cron jobs are required for {joined(names)}. Switch on `schedule` once your code is in place."
     if any("queue" in answers.caches(each) for each in apps):

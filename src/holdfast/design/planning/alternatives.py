@@ -16,7 +16,7 @@ from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Server
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
 from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import DISK_FULL, LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
+from holdfast.design.planning.size import LEAST_DISK_GB, Duties, backups_gb, load_of, processors, sizes_of
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, amount
 from holdfast.model.spec import Durability, Spec
 from holdfast.model.storage import repositories
@@ -38,8 +38,8 @@ _REBUILT = (
     "A dead server, once a person has restored off-site backups on another one. That assumes {} until somebody "
     f"starts, even at night, {{}} to set up a spare server, and {{}} to restore at {1000 / RESTORE_GB_S:g} MB/s."
 )
-# The most that shared hosting gives to one site.
-SHARED_PROCESSORS, SHARED_GB = 2, 50
+# The most that shared hosting gives to one site, and the largest disk of a VPS.
+SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
 # Application servers are kept this small, so that a dead one takes little away.
 APP_PROCESSORS = 16
 
@@ -180,13 +180,13 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
     every, has, load = [each for each in sizes for _ in range(each.count)], answers.existing_size, load_of(answers)
     kept, new = every[: answers.existing], every[answers.existing :]
     new += [each for each in kept if has and not has.runs(each.need)]
-    filled = zip(kept, (gb for each in sizes for gb in each.filled_gb), strict=False)
-    disks = new + [each for each, gb in filled if has and has.runs(each.need) and gb > has.disk_gb * DISK_FULL]
+    disks = new + [each for each in kept if has and has.runs(each.need) and each.disk_gb > has.disk_gb]
+    rents = (max(it.server.price, prices.dedicated * (hosting is Hosting.VPS and it.disk_gb > VPS_GB)) for it in new)
     entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
     outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
-        "servers": care * sum(each.server.price for each in new) * (prices.own if own else 1),
+        "servers": care * sum(rents) * (prices.own if own else 1),
         "disks": care * sum(each.disk_gb for each in disks) * per_gb,
         entry: 0 if own else entries * (prices.floating_address if hosting.provider else prices.balancer),
         "object storage": load.bucket_gb * prices.bucket_gb,

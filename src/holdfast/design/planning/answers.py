@@ -14,7 +14,7 @@ _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, ou
 class Business(Choice):
     """What the application is for."""
 
-    SHOP = "shop", "people buy or book: online shop, shopping, webshop, store, e-commerce, tickets, booking, hotel"
+    SHOP = "shop", "people buy: online shop, shopping, webshop, store, e-commerce, tickets, book, booking, hotel"
     WHOLESALE = "wholesale", "regular customers log in and order: B2B shop"
     SITE = "site", "people read: website, blog, news, newspaper, magazine, library, university, school website"
     ASSOCIATION = "association", "a site for members: club, charity"

@@ -77,12 +77,12 @@ def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
 
 
 def named(text: str, menu: Menu) -> tuple[dict[Any, str], str]:
-    """Return the choices in a text, each with its longest name there, and the rest of the text."""
+    """Return the choices in a text, each with its longest name there, and the rest, with … for each name."""
     names = {name: it for it in menu for name in (str(it), *menu[it].partition(": ")[2].split(", ")) if name}
     found: dict[Any, str] = {}
     for name in sorted((each for each in names if each[:2].lower() in text), key=len, reverse=True):
         words = "[ _-]".join(map(re.escape, re.split("[ -]", plain(name))))
-        text, count = re.subn(rf"(?<![\w-]){words}('?s|\.[0-9])?(?![\w-])", " ", text)
+        text, count = re.subn(rf"(?<![\w-]){words}('?s|\.[0-9])?(?![\w-])", " … ", text)
         if count:
             found.setdefault(names[name], name)
-    return found, " ".join(text.split()).strip(" ,;/")
+    return found, " ".join(text.split()).strip(" ,;/…")

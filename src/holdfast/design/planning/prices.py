@@ -40,6 +40,7 @@ class Prices(Section):
     floating_address: Price = 4
     local_disk_gb: Price = 0.02
     own_disk_gb: Price = 0.004
+    dedicated: Price = 45
     shared: Price = 8
     bucket_gb: Price = 0.015
     digitalocean: Price = 2

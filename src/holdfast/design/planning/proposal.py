@@ -32,7 +32,7 @@ class Size:
     """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
 
     ``capacity_per_s``: the requests that they serve with as many servers dead as may be. ``reasons``: (what, why).
-    ``filled_gb``: what each of them will store, the fullest first. ``today_gb``: what the fullest stores at first.
+    ``today_gb``: the disk that today's data would need.
     """
 
     count: int
@@ -42,7 +42,6 @@ class Size:
     capacity_per_s: float
     reasons: tuple[tuple[str, str], ...]
     need: Hardware
-    filled_gb: tuple[float, ...] = ()
     today_gb: float = 0
 
     def __str__(self) -> str:

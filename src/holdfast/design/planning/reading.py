@@ -71,8 +71,12 @@ def _read(key: str, text: str) -> tuple[Any, list[str]]:
     if key == "loss" and re.match(r"0|[0-9.-]+ ?[a-z]|an? ", words):
         lost_s, rest = quantity(time_s, words.replace("'s ", " of "))
         return next(loss for loss, least_s in _LOSSES_S.items() if lost_s >= least_s), [rest, *remarks]
+    if key == "loss" and re.fullmatch(r"no (lost \w+|\w+ ((may|must|can) be )?lost)", words):
+        return Loss.NONE, remarks
+    if key == "software" and not re.search("[0-9]", words) and not named(words, question.menu)[0]:
+        words, remarks = plain(re.sub("[()]", " ", text)), []  # As in "Omeka (PHP)".
     if key in ("software", "database") and _implied(words):
-        words = named(words, _IMPLIED)[1] or words
+        words = named(words, _IMPLIED)[1].replace("…", "") or words
     other = {"business": Business.OTHER, "extras": Extra.OTHER}.get(key)
     found = picks(words, question.menu, other) if key in SEVERAL else [pick(words, question.menu, other)]
     counts = key in ("software", "staff")

@@ -135,27 +135,26 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             "a staging copy": app * 2 * IDLE_GB * (Extra.STAGING in answers.extras),
             "the database's cache": database * max(hot_gb(load), IDLE_GB * len(answers.databases)),
         }
-        disks = sorted((_disk(answers, load, it, has_database) for it in alike), key=lambda it: -sum(it.values()))
-        disk, filled_gb = disks[0], tuple(sum(each.values()) for each in disks)
+        disk = max((_disk(answers, load, it, has_database) for it in alike), key=lambda it: sum(it.values()))
+        disk_gb = max(LEAST_DISK_GB, _up(sum(disk.values()) / DISK_FULL, 20))
         least = busy + AT_REST
         able = [it for it in prices.servers if it.processors >= least and it.memory_gb >= sum(memory.values())]
-        if not able or filled_gb[0] > LARGEST_DISK_GB * DISK_FULL:
+        if not able or disk_gb > LARGEST_DISK_GB:
             return ()
         server = min(able, key=lambda each: each.price)
         down = f", with {dead} of the servers down" * bool(dead)
-        fullest = "any of them must be able to take" if alike[1:] else "up to"
+        fullest = "each can take over from the fullest, with" if alike[1:] else "up to"
         reasons = (
             ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
             ("memory", _shares(memory)),
             ("disk", f"in {months(answers.horizon_s)}, {fullest} {_shares(disk)}; a fifth stays free"),
         )
-        disk_gb = max(LEAST_DISK_GB, _up(filled_gb[0] / DISK_FULL, 20))
         need, has = Hardware(ceil(least), ceil(sum(memory.values())), disk_gb), answers.existing_size
         if has and has.runs(need) and answers.existing >= len(hosts) and answers.second_place != SecondPlace.STANDBY:
             server = server.model_copy(update={"processors": int(has.processors), "memory_gb": int(has.memory_gb)})
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
         today_gb = max(sum(_disk(answers, today, each, has_database).values()) for each in alike)
-        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, filled_gb, today_gb))
+        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, today_gb / DISK_FULL))
     return tuple(found)
 
 

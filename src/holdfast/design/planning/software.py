@@ -118,7 +118,7 @@ SOFTWARE = {
         "appliance",
         unfit="your software ({}) runs as a single instance, or brings its own database and services",
         advice="Take its maker's hosted version, or install it by its manual, on one server with off-site backups.",
-    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse",
+    ): "runs only once, or installs its own services: GitLab, Ghost, Jenkins, Discourse, Gitea, Forgejo",
 }
 
 

@@ -49,6 +49,8 @@ def summary(subject: Subject, picture: str) -> Iterator[str]:
         yield table(("Goal", "Wanted", "This design", "Result"), _goal_rows(subject, proposal, proposal.cluster))
     yield "## What happens if"
     yield table(("Event", "What visitors notice", "Saved data lost", "Recovery"), situations(subject))
+    if proposal and proposal.cluster and worst(subject.servers).noticed_s < proposal.cluster.outage_s < LASTING:
+        yield f"Your provider may send visitors to a dead server for up to {amount(proposal.cluster.outage_s)}."
     yield f"**Tests.** {plain(evidence_words(subject))}"
     if questions := bullets(_open_questions(subject)):
         yield from ("## Open questions", questions)
