@@ -23,8 +23,7 @@ from holdfast.design.planning.choices import menu_lines
 from holdfast.design.planning.first_file import spec_of
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import in_words, understood
-from holdfast.design.planning.saved_answers import read_answers
+from holdfast.design.planning.reading import in_words, read_answers, understood
 from holdfast.drills.faults.catalogue import faults_of, scenarios, unsupported
 from holdfast.drills.faults.targets import words
 from holdfast.model.component import Declaration

@@ -11,8 +11,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.planning.choices import picks
 from holdfast.design.planning.prices import PRICES, read_prices
 from holdfast.design.planning.questions import QUESTIONS
-from holdfast.design.planning.reading import checked, in_words, understood
-from holdfast.design.planning.saved_answers import answers_text, load_answers, read_answers
+from holdfast.design.planning.reading import answers_text, checked, in_words, load_answers, read_answers, understood
 from holdfast.design.planning.units import plain
 from holdfast.model.fields import WordError
 

@@ -14,7 +14,7 @@ from holdfast.design.design import weaknesses
 from holdfast.design.failures import cost_of, double_failures, single_failures
 from holdfast.design.planning.prices import read_prices
 from holdfast.design.planning.propose import assess
-from holdfast.design.planning.saved_answers import read_answers
+from holdfast.design.planning.reading import read_answers
 from holdfast.design.site_findings import site_weaknesses
 from holdfast.model.errors import Exit
 from holdfast.model.spec import Finding

@@ -39,7 +39,7 @@ def test_more_servers_do_not_relieve_the_leader() -> None:
 def test_a_disk_has_room_for_all_that_its_server_keeps() -> None:
     answers = understood({"data": "70 GB", "data_growth": "30 GB", "uploads": "50 GB", "uploads_growth": "none"})
     # System 20, database 150, trial restore 100, uploads 50, backups 150 + 60, logs 10, metrics 8: 548 of 685.
-    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].disk_gb == 700
+    assert sizes_of(answers, PRICES, [EVERYTHING] * 3, 1)[0].need.disk_gb == 700
 
 
 def test_logs_get_room_for_as_long_as_they_are_kept() -> None:
@@ -59,7 +59,7 @@ def test_every_disk_that_the_plan_asks_for_is_in_the_price() -> None:
     given = {"hosting": "own", "existing": "3 with 16 cores, 64 GB, 2 TB", "data": "500 GB", "data_growth": "none"}
     found = propose(understood(given), PRICES, "own")[0].cluster
     assert found
-    assert dict(found.costs)["disks"] == pytest.approx(3 * found.sizes[0].disk_gb * PRICES.own_disk_gb, abs=1)
+    assert dict(found.costs)["disks"] == pytest.approx(3 * found.sizes[0].need.disk_gb * PRICES.own_disk_gb, abs=1)
 
 
 @pytest.mark.slow

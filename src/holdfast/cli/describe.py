@@ -11,8 +11,9 @@ from holdfast.cli.common import CLUSTER_FILE, FileOption, open_design
 from holdfast.cli.measurements import move_of, records
 from holdfast.cli.terminal import say
 from holdfast.design.load import weaknesses
+from holdfast.design.planning.prices import load_prices
 from holdfast.design.planning.propose import assess
-from holdfast.design.planning.saved_answers import load_answers, load_prices
+from holdfast.design.planning.reading import load_answers
 from holdfast.model.errors import UsageError
 from holdfast.views.description.markdown import description
 from holdfast.views.description.page import page

@@ -28,7 +28,7 @@ from holdfast.cli.measurements import move_of, records
 from holdfast.cli.progress import Progress
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.design import Design
-from holdfast.design.planning.saved_answers import load_answers
+from holdfast.design.planning.reading import load_answers
 from holdfast.model.dump import Contents, DumpError
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions

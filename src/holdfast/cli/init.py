@@ -21,10 +21,9 @@ from holdfast.design.load import cluster_text
 from holdfast.design.planning import first_file as first
 from holdfast.design.planning.answers import Answers, SecondPlace
 from holdfast.design.planning.first_file import BARE, FEWEST, TOKEN_FILE, Servers, first_file, lab_servers, spec_of
-from holdfast.design.planning.prices import PRICES
+from holdfast.design.planning.prices import PRICES, PRICES_FILE, load_prices
 from holdfast.design.planning.propose import assess, propose
-from holdfast.design.planning.reading import checked, understood
-from holdfast.design.planning.saved_answers import ANSWERS_FILE, PRICES_FILE, answers_text, load_answers, load_prices
+from holdfast.design.planning.reading import ANSWERS_FILE, answers_text, checked, load_answers, understood
 from holdfast.design.planning.units import slug
 from holdfast.model.errors import Exit, KnownError, UsageError
 from holdfast.model.fields import WordError, address, network, shown
@@ -77,7 +76,8 @@ def init(
     if own:
         found, text = assess(wanted, prices, open_design(file)), ""
     else:
-        named = named or _as_before(file, wanted)
+        if file.exists() and not named:
+            named = _as_before(file, wanted)
         with _of_these_servers():
             found, text = propose(wanted, prices, slug(wanted.given.get("name", "")) or cluster_name(file), named)
     show(proposal_lines(found))
@@ -206,8 +206,6 @@ def _in_network(servers: Servers | None, public: Sequence[str], subnet: str) -> 
 
 def _as_before(file: Path, wanted: Answers) -> Servers | None:
     """Return the servers that an earlier `init` was given, if any."""
-    if not file.exists():
-        return None
     spec = spec_of(cluster_text(file))
     sites = [
         {it.name: it.external_address if spec.wireguard else it.address for it in each.hosts} for each in spec.by_site

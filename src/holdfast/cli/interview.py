@@ -25,7 +25,7 @@ def interview(given: dict[str, str], prices: Prices) -> Answers:
     say(_HOW)
     while index < len(keys := [key for key in QUESTIONS if key not in NOT_ASKED and matters(answers, key)]):
         key, question = keys[index], QUESTIONS[keys[index]]
-        examples = [f"For example: {question.examples}"] * bool(question.examples)
+        examples = [f"For example: {question.examples}"] if question.examples else []
         say("\n  ".join((f"\n{index + 1}/{len(keys)} {question.text}", *menu_lines(question.menu), *examples)))
         if not (answered := _answer(answers, key)):
             index = max(0, index - 1)
@@ -55,13 +55,9 @@ def _answer(answers: Answers, key: str) -> Answers | None:
 def _typed(prompt: str) -> str:
     """Unlike `terminal.ask`, tell the end of input from an empty answer."""
     sys.stderr.write(prompt)
-    sys.stderr.flush()
     try:
-        line = sys.stdin.readline()
+        return input().strip()
     except UnicodeDecodeError:
         return "\0"  # Not printable, so the question is asked again.
-    except KeyboardInterrupt:
-        line = ""
-    if not line:
-        raise StoppedError("interrupted; nothing is written")
-    return line.strip()
+    except (EOFError, KeyboardInterrupt):
+        raise StoppedError("interrupted; nothing is written") from None

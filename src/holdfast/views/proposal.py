@@ -3,12 +3,13 @@
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from functools import partial
 from math import isinf
 
 from rich.text import Text
 
 from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S, rebuild_s
-from holdfast.design.planning.answers import Answers, Hosting, Money, SecondPlace
+from holdfast.design.planning.answers import Answers, Hosting, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Size
 from holdfast.design.planning.propose import OFF_PEAK
 from holdfast.design.planning.questions import QUESTIONS
@@ -21,29 +22,24 @@ CONDITION = "only if "
 FREE_TEXT = ("software", "name", "notes")
 # Quantities that name no single number.
 VAGUE = r"(?i)\b(few|several|couple|little|not much|slow|hardly)|[0-9] ?(-|–|to|or) ?[0-9]"
+_point = partial(say, indent=2, hang=2)
 
 
 def proposal_lines(found: Proposal) -> Page:
     """Return all that `holdfast init` has to say."""
-    weighed = (*_needs(found), BLANK) if found.advice else ()
-    compared = (*_alternatives(found), BLANK) if found.alternatives else ()
-    verdict = _recommendation(found, found.cluster) if found.cluster and not found.refusals else _refusals(found)
-    remedies = [_remedy_words(found, each) for each in found.remedies]
-    return Page(
-        (
-            *weighed,
-            *compared,
-            *verdict,
-            *((BLANK, say((other, "bold"))) if (other := other_way(found)) else ()),
-            *_section(
-                f"{'For a plan that fits' if found.refusals else 'To pay less'}, add one of these to the command",
-                remedies,
-            ),
-            *_section("Before you decide", () if found.refusals else found.advice),
-            *_section("Open questions", open_points(found, assumed=bool(weighed or remedies))),
-            BLANK,
-        )
-    )
+    lines = [*_needs(found), BLANK] if found.advice else []
+    if found.alternatives:
+        lines += [*_alternatives(found), BLANK]
+    lines += _verdict(found)
+    if found.cluster:
+        lines += map(_point, _bill(found, found.cluster))
+    if other := other_way(found):
+        lines += [BLANK, say((other, "bold"))]
+    aim = "For a plan that fits" if found.refusals else "To pay less"
+    lines += _section(f"{aim}, add one of these to the command", [_remedy_words(found, it) for it in found.remedies])
+    lines += _section("Before you decide", () if found.refusals else found.advice)
+    lines += _section("Open questions", open_points(found, assumed=bool(found.advice or found.remedies)))
+    return Page((*lines, BLANK))
 
 
 def other_way(found: Proposal) -> str:
@@ -79,7 +75,7 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     """Yield how many servers are missing, and what it costs to own them."""
     have, need, costs = found.answers.existing, sum(each.count for each in cluster.sizes), dict(cluster.costs)
     if have:
-        yield f"You have {counted(have, 'server')}{f', and need {need - have} more' * (need > have)}."
+        yield f"You have {counted(have, 'server')}{f', and need {need - have} more' if need > have else ''}."
         yield from _existing(found.answers, cluster)
         if have > need:
             yield f"The plan uses only {need}: keep the rest as spares."
@@ -87,7 +83,7 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
                 yield "A spare needs the same upgrade before it can step in. That is not in the price."
     if (monthly := costs.get("servers", 0) + costs.get("disks", 0)) and found.answers.hosting is Hosting.OWN:
         total = found.prices.money(60 * monthly)
-        at_once = ", most of it at once" * ("servers" in costs)
+        at_once = ", most of it at once" if "servers" in costs else ""
         yield f"The new hardware and its power cost about {total} over five years{at_once}."
 
 
@@ -98,7 +94,7 @@ def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
             yield f"The size of your hardware is unknown. The price holds only if each server has {need}."
         elif not has.runs(need):
             yield f"With {has}, yours are too small: it takes {need}. New ones are in the price; an upgrade may do."
-        elif size.disk_gb > has.disk_gb:
+        elif size.need.disk_gb > has.disk_gb:
             yield _outgrown(answers, size, has.disk_gb)
         else:
             yield f"Your hardware is large enough: it takes {need}."
@@ -107,13 +103,13 @@ def _existing(answers: Answers, cluster: Alternative) -> Iterator[str]:
 def _outgrown(answers: Answers, size: Size, disk_gb: float) -> str:
     """Say how long existing disks last, if data grows evenly."""
     room_gb = disk_gb - size.today_gb
-    lasts_s = answers.horizon_s * room_gb / (size.disk_gb - size.today_gb) if room_gb > 0 else 0
+    lasts_s = answers.horizon_s * room_gb / (size.need.disk_gb - size.today_gb) if room_gb > 0 else 0
     when = f"in about {months(lasts_s)}" if lasts_s >= MONTH_S else "almost at once" if lasts_s else "already"
     guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
     return (
         f"Your disks of {disk_gb:,g} GB are too small {when}. With backups and room to work, a server needs "
-        f"{rounded(size.today_gb)} GB today and {size.disk_gb:,} GB in {months(answers.horizon_s)}"
-        f"{', at an assumed growth' * guessed}. The price includes new disks of that size."
+        f"{rounded(size.today_gb)} GB today and {size.need.disk_gb:,} GB in {months(answers.horizon_s)}"
+        f"{', at an assumed growth' if guessed else ''}. The price includes new disks of that size."
     )
 
 
@@ -206,7 +202,7 @@ def _guesses(answers: Answers, cluster: Alternative) -> Iterator[str]:
 
 def _section(title: str, points: Sequence[str]) -> Iterator[Line]:
     if points:
-        yield from (BLANK, say((title, "bold")), *(say(f"- {each}", indent=2, hang=2) for each in points))
+        yield from (BLANK, say((title, "bold")), *(_point(f"- {each}") for each in points))
 
 
 def _needs(found: Proposal) -> Iterator[Line]:
@@ -214,33 +210,29 @@ def _needs(found: Proposal) -> Iterator[Line]:
     steps = " ".join(f"{figure} {meaning}" for figure, meaning in factors)
     result = f"{rounded(found.load.planned_per_s)} requests a second"
     yield say((f"For {found.answers}", "bold"))
-    yield say(f"Load: {traffic} {steps} ≈ {result}.", indent=2, hang=2)
+    yield _point(f"Load: {traffic} {steps} ≈ {result}.")
     keys = (key for key in found.answers.given if key not in FREE_TEXT)
     if read := "; ".join(f"{key}: {in_words(found.answers, key)}" for key in keys):
-        yield say(f"Understood: {read}.", indent=2, hang=2)
+        yield _point(f"Understood: {read}.")
 
 
 def _alternatives(found: Proposal) -> Iterator[Line]:
-    heads = (
-        ("", found.prices.currency, "work", "a server", "down"),
-        ("", "a month", "a month", "dies", "a year", "misses"),
-    )
+    upper = ("", found.prices.currency, "work", "a server", "down")
+    lower = ("", "a month", "a month", "dies", "a year", "misses")
     rows = [_row(each, each == found.cluster and not found.refusals) for each in found.alternatives]
     yield say(("Alternatives", "bold"), " (Holdfast builds the single server and the clusters)")
-    yield from columns([*([Text(each, "dim") for each in head] for head in heads), *rows], indent=2)
+    yield from columns([*([Text(each, "dim") for each in head] for head in (upper, lower)), *rows], indent=2)
     place = amount(PLACE_S[found.answers.hosting])
     legend = f"Estimates; prices of {found.prices.date}, without tax and traffic fees."
     legend += f" Downtime includes {place} a year without power or network."
     counts = [sum(size.count for size in each.sizes) for each in found.alternatives if each.by_holdfast]
-    legend += " More servers can cost less, because each is smaller." * (counts != sorted(counts))
+    legend += " More servers can cost less, because each is smaller." if counts != sorted(counts) else ""
     yield say((legend, "dim"), indent=2)
     yield BLANK
-    told: set[str] = set()
-    for each in found.alternatives:
-        work = "" if each.work in told else f" {each.work}"
-        told.add(each.work)
+    for at, each in enumerate(found.alternatives):
+        work = "" if any(it.work == each.work for it in found.alternatives[:at]) else f" {each.work}"
         survives = each.survives[0].lower() + each.survives[1:]
-        yield say((each.name, "bold"), f": survives {survives}{work}", indent=2, hang=2)
+        yield _point((each.name, "bold"), f": survives {survives}{work}")
 
 
 def _row(each: Alternative, chosen: bool) -> list[Text]:
@@ -250,31 +242,26 @@ def _row(each: Alternative, chosen: bool) -> list[Text]:
     return [Text(cell, "bold" if chosen else "") for cell in cells]
 
 
-def _recommendation(found: Proposal, cluster: Alternative) -> Iterator[Line]:
-    price = Money(cluster.monthly, found.prices.currency)
-    yield say((f"A {cluster.name} meets your goals on paper, for about {price} a month", "bold"))
-    yield from _bill(found, cluster)
-    if found.answers.second_place is SecondPlace.BACKUPS and found.answers.has_data:
-        yield say("It survives a fire only once the cluster file names your off-site storage.", indent=2, hang=2)
-
-
-def _bill(found: Proposal, cluster: Alternative) -> Iterator[Line]:
-    facts = (*cluster.sizes, *purchase(found, cluster), *conditions(found))
-    yield from (say(str(each), indent=2, hang=2) for each in facts)
-    yield say("Costs: " + (", ".join(f"{item} {cost:,}" for item, cost in cluster.costs) or "none"), indent=2, hang=2)
-    total, hour = (Money(it, found.prices.currency) for it in (cluster.with_work(found.prices), found.prices.hour))
-    yield say(f"With {cluster.hours} hours of work at {hour}, it comes to {total}.", indent=2, hang=2)
-    yield from (say(each, indent=2, hang=2) for each in off_peak_words(found))
-
-
-def _refusals(found: Proposal) -> Iterator[Line]:
+def _verdict(found: Proposal) -> Iterator[Line]:
+    if found.cluster and not found.refusals:
+        price = found.prices.money(found.cluster.monthly)
+        yield say((f"A {found.cluster.name} meets your goals on paper, for about {price} a month", "bold"))
     first = "No plan fits these answers, because" if found.cluster else "Holdfast does not fit you, because"
     for index, each in enumerate(found.refusals):
         yield say((f"{'Also,' if index else first} {each.because}.", "bold"))
         if each.instead not in ("", *(it.instead for it in found.refusals[:index])):
             yield say(each.instead, indent=2)
-    if found.cluster:
-        yield from _bill(found, found.cluster)
-        if "page_ms" not in found.answers.given and any(each.need.processors > 2 for each in found.cluster.sizes):
-            guess = f"These sizes rest on a guess of {found.answers.page_ms:g} ms of processor time per request."
-            yield say(f"{guess} If you measure less, give that as `page_ms`.", indent=2, hang=2)
+
+
+def _bill(found: Proposal, cluster: Alternative) -> Iterator[str]:
+    answers, prices = found.answers, found.prices
+    yield from (*map(str, cluster.sizes), *purchase(found, cluster), *conditions(found))
+    yield "Costs: " + (", ".join(f"{item} {cost:,}" for item, cost in cluster.costs) or "none")
+    total = prices.money(cluster.with_work(prices))
+    yield f"With {cluster.hours} hours of work at {prices.money(prices.hour)}, it comes to {total}."
+    yield from off_peak_words(found)
+    if not found.refusals and answers.second_place is SecondPlace.BACKUPS and answers.has_data:
+        yield "It survives a fire only once the cluster file names your off-site storage."
+    if found.refusals and "page_ms" not in answers.given and any(each.need.processors > 2 for each in cluster.sizes):
+        guess = f"These sizes rest on a guess of {answers.page_ms:g} ms of processor time per request."
+        yield f"{guess} If you measure less, give that as `page_ms`."

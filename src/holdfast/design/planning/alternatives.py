@@ -11,8 +11,9 @@ from math import ceil, isinf
 
 from holdfast.design.design import Design, make_design
 from holdfast.design.failures import Failure, cost_of
-from holdfast.design.planning.answers import Answers, Business, Hardware, Hosting, Loss, SecondPlace, Staff
+from holdfast.design.planning.answers import Answers, Business, Hosting, Loss, SecondPlace, Staff
 from holdfast.design.planning.first_file import FEWEST, FOR_TWO, LAB_VIP, Servers, first_file, lab_servers, spec_of
+from holdfast.design.planning.parsers import Hardware
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Costs, Size
 from holdfast.design.planning.reading import understood
@@ -71,7 +72,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     if second:
         place_s, name = min(place_s, by_hand_s), f"{name} + second site"
         survives += f" Also the loss of the main site: a person switches over, in about {amount(by_hand_s)}."
-        survives += " The latest changes may then be lost." * answers.has_data
+        survives += " The latest changes may then be lost." if answers.has_data else ""
     costs = _costs(answers, prices, sizes, sum(len(each.hosts) > 1 for each in (main, *second)))
     updates_s = UPDATES * (SWITCHOVER_S if dead else REBOOT_S)
     downtime_s = DEATHS * (DAY_S if isinf(outage_s) else outage_s) + updates_s + place_s
@@ -146,9 +147,8 @@ def without_holdfast(answers: Answers, prices: Prices) -> Iterator[Alternative]:
         downtime_s = DEATHS * HOSTER_S + UPDATES * REBOOT_S + PLACE_S[Hosting.RENTED]
         survives = "A dead server, once the provider has repaired it."
         work = "A hosting company runs the server and its daily backups. You keep the application up to date."
-        found = Alternative(
-            name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, 1 + answers.app_count // 4
-        )
+        hours = 1 + answers.app_count // 4
+        found = Alternative(name, sizes, costs, HOSTER_S, downtime_s, Loss.DAY, survives, work, hours)
         yield replace(found, misses=tuple(_misses(found, answers, prices)))
     hosts = [frozenset({"app", "files"})] * app_servers(answers) + [frozenset({"database", "backup"})] * 2 * database
     if sizes := sizes_of(answers, prices, hosts, 1):
@@ -169,7 +169,7 @@ def app_servers(answers: Answers) -> int:
 
 def least_price(answers: Answers, prices: Prices) -> int:
     """Return the price of the smallest server, without anything that later answers add."""
-    size = Size(1, "", min(prices.servers, key=lambda each: each.price), LEAST_DISK_GB, 0, (), Hardware(0, 0, 0))
+    size = Size(1, "", min(prices.servers, key=lambda each: each.price), 0, (), Hardware(0, 0, LEAST_DISK_GB), 0)
     return sum(price for item, price in _costs(answers, prices, [size], 0) if item in ("servers", "disks"))
 
 
@@ -180,17 +180,18 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
     every, has, load = [each for each in sizes for _ in range(each.count)], answers.existing_size, load_of(answers)
     kept, new = every[: answers.existing], every[answers.existing :]
     new += [each for each in kept if has and not has.runs(each.need)]
-    disks = new + [each for each in kept if has and has.runs(each.need) and each.disk_gb > has.disk_gb]
-    rents = (max(it.server.price, prices.dedicated * (hosting is Hosting.VPS and it.disk_gb > VPS_GB)) for it in new)
+    disks = new + [each for each in kept if has and has.runs(each.need) and each.need.disk_gb > has.disk_gb]
+    large = prices.dedicated if hosting is Hosting.VPS else 0
+    rents = (max(each.server.price, large if each.need.disk_gb > VPS_GB else 0) for each in new)
     entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
     outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {
         "servers": care * sum(rents) * (prices.own if own else 1),
-        "disks": care * sum(each.disk_gb for each in disks) * per_gb,
+        "disks": care * sum(each.need.disk_gb for each in disks) * per_gb,
         entry: 0 if own else entries * (prices.floating_address if hosting.provider else prices.balancer),
         "object storage": load.bucket_gb * prices.bucket_gb,
-        "off-site backups": (answers.second_place is not SecondPlace.NONE) * outside_gb * prices.storage_gb,
+        "off-site backups": 0 if answers.second_place is SecondPlace.NONE else outside_gb * prices.storage_gb,
     }
     return tuple((item, ceil(round(price * level, 2))) for item, price in items.items() if price)
 
@@ -209,6 +210,6 @@ def _misses(each: Alternative, answers: Answers, prices: Prices) -> Iterator[tup
         yield "second_place", "it has no second site that can take over"
     if answers.hosting is Hosting.OWN and not each.by_holdfast:
         yield "hosting", "it does not run on your own servers"
-    if (budget := answers.budget) and each.monthly > prices.converted(budget).amount:
+    if (budget := answers.budget) and each.monthly > prices.converted(budget):
         price, most = prices.money(each.monthly), prices.in_words(budget)
         yield "budget", f"it costs about {price} a month, and your budget is {most}"

@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from enum import StrEnum
 
 from holdfast.design.planning.choices import Choice
+from holdfast.design.planning.parsers import Hardware, Money, Traffic
 from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, MYSQL, Database, Layout, Software
-from holdfast.design.planning.units import YEAR_S, amount
+from holdfast.design.planning.units import YEAR_S
 
 _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, outsourced, agency"
 
@@ -94,59 +94,6 @@ class SecondPlace(Choice):
     BACKUPS = "backups", ": backup, off-site backups"
     STANDBY = "standby", "also servers that can take over: second site"
     NONE = "none", ": no, nothing"
-
-
-class Counted(StrEnum):
-    """What people count to say how busy they are."""
-
-    VISITS = "visits"
-    ORDERS = "orders"
-    PAGES = "pages"
-    REQUESTS = "requests"
-    ONLINE = "users at once"
-
-
-@dataclass(frozen=True, slots=True)
-class Traffic:
-    """The load on a usual day. A rate per hour, minute or second is that of the day's busy time."""
-
-    count: float
-    counted: Counted
-    period_s: float
-
-    def __str__(self) -> str:
-        period = amount(self.period_s)
-        named = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
-        period = named.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
-        return f"{self.count:,.15g} {self.counted}" + f" {period}" * (self.counted is not Counted.ONLINE)
-
-
-@dataclass(frozen=True, slots=True)
-class Money:
-    """An amount a month. ``currency``: its ISO code, "" for that of the price table."""
-
-    amount: float
-    currency: str
-
-    def __str__(self) -> str:
-        return f"{self.amount:,.0f} {self.currency}".strip()
-
-
-@dataclass(frozen=True, slots=True)
-class Hardware:
-    """What a server has, or needs."""
-
-    processors: float
-    memory_gb: float
-    disk_gb: float
-
-    def runs(self, need: "Hardware") -> bool:
-        """Tell whether processors and memory are enough. Disks can be added."""
-        return self.processors >= need.processors and self.memory_gb >= need.memory_gb
-
-    def __str__(self) -> str:
-        processors = f"{self.processors:g} processor{'s' * (self.processors != 1)}"
-        return f"{processors}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,9 +66,10 @@ def pick(text: str, menu: Menu, other: Choice | None = None) -> Pick:
     names, rest = named(words, menu)
     chosen = [each for each in names if not any(str(each) in _NARROWS.get(str(it), ()) for it in names)]
     if len(chosen) == 1 and not re.search(NEGATION, rest):
-        rest = " ".join([names[it] for it in names if it not in chosen] + [rest] * (not re.fullmatch(_FILLER, rest)))
-        version = f"{names[chosen[0]]} " * bool(re.fullmatch("[0-9.]+", rest))
-        return Pick(chosen[0], names[chosen[0]], times, version + rest)
+        name, wider = names[chosen[0]], [names[each] for each in names if each not in chosen]
+        rest = " ".join(wider if re.fullmatch(_FILLER, rest) else [*wider, rest])
+        is_version = re.fullmatch("[0-9.]+", rest)
+        return Pick(chosen[0], name, times, f"{name} {rest}" if is_version else rest)
     if other and not names and re.search("[a-z]", words):
         return Pick(other, "", 1, text)
     hint = "\n  ".join(("give a number or a name, and put any remark in brackets:", *menu_lines(menu)))

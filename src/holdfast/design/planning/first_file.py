@@ -134,9 +134,8 @@ def _apart(text: str) -> str:
     except SpecError as error:
         keys = {text.splitlines()[each.line - 1] for each in error.problems if "the same" in each.message}
         if key := max((each for each in keys if each.endswith(":")), default=""):
-            return _apart(
-                text.replace(f"\n{key}\n", f"\n{key[:-1]}b:\n    # The b avoids a clash of port numbers.\n")
-            )
+            renamed = f"{key[:-1]}b:\n    # The b avoids a clash of port numbers."
+            return _apart(text.replace(f"\n{key}\n", f"\n{renamed}\n"))
     return text
 
 

@@ -3,13 +3,68 @@
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
 from math import inf
 from typing import Any
 
 from holdfast.design.planning import units
-from holdfast.design.planning.answers import Counted, Hardware, Money, Traffic
 from holdfast.design.planning.units import DAY_S, MONTH_S, NUMBER, YEAR_S, factor, number, per, time_s, unclear
 from holdfast.model.fields import WordError, shown
+
+
+class Counted(StrEnum):
+    """What people count to say how busy they are."""
+
+    VISITS = "visits"
+    ORDERS = "orders"
+    PAGES = "pages"
+    REQUESTS = "requests"
+    ONLINE = "users at once"
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """The load on a usual day. A rate per hour, minute or second is that of the day's busy time."""
+
+    count: float
+    counted: Counted
+    period_s: float
+
+    def __str__(self) -> str:
+        period = units.amount(self.period_s)
+        named = {"1 s": "a second", "1 hour": "an hour", "7 days": "a week", "30 days": "a month"}
+        period = named.get(period, f"a {period[2:]}" if period.startswith("1 ") else f"in {period}")
+        return f"{self.count:,.15g} {self.counted}" + ("" if self.counted is Counted.ONLINE else f" {period}")
+
+
+@dataclass(frozen=True, slots=True)
+class Money:
+    """An amount a month. ``currency``: its ISO code, "" for that of the price table."""
+
+    amount: float
+    currency: str
+
+    def __str__(self) -> str:
+        return f"{self.amount:,.0f} {self.currency}".strip()
+
+
+@dataclass(frozen=True, slots=True)
+class Hardware:
+    """What a server has, or needs."""
+
+    processors: float
+    memory_gb: float
+    disk_gb: float
+
+    def runs(self, need: "Hardware") -> bool:
+        """Tell whether processors and memory are enough. Disks can be added."""
+        return self.processors >= need.processors and self.memory_gb >= need.memory_gb
+
+    def __str__(self) -> str:
+        processors = f"{self.processors:g} processor{'s' * (self.processors != 1)}"
+        return f"{processors}, {self.memory_gb:g} GB of memory and {self.disk_gb:g} GB of disk"
+
 
 MOST_SERVERS = 30
 # A larger bare number is more likely a count of orders than a multiple.

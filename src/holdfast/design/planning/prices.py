@@ -2,6 +2,7 @@
 
 import re
 from datetime import date
+from pathlib import Path
 from typing import Annotated
 
 from pydantic import Field
@@ -9,12 +10,16 @@ from pydantic import Field
 from holdfast.design import yamltext
 from holdfast.design.errors import Located, SpecError
 from holdfast.design.field_validation import validate
+from holdfast.design.load import cluster_text
 from holdfast.design.parse import located
-from holdfast.design.planning.answers import Money
+from holdfast.design.planning.parsers import Money
 from holdfast.model.fields import Section
 from holdfast.model.templates import render
 
+PRICES_FILE = "prices.yaml"
 PRICES = render(__package__, "prices.yaml.j2")
+# A table from version 0.2 lacks these, and gets the usual prices for them.
+_NEWER = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
 _NOTATION = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -37,31 +42,30 @@ class Prices(Section):
     disk_gb: Price
     storage_gb: Price
     balancer: Price
-    floating_address: Price = 4
-    local_disk_gb: Price = 0.02
-    own_disk_gb: Price = 0.004
-    dedicated: Price = 45
-    shared: Price = 8
-    bucket_gb: Price = 0.015
-    digitalocean: Price = 2
+    floating_address: Price
+    local_disk_gb: Price
+    own_disk_gb: Price
+    dedicated: Price
+    shared: Price
+    bucket_gb: Price
+    digitalocean: Price
     own: Price
     hyperscaler: Price
     managed: Price
     hour: Price
 
-    def money(self, price: float) -> Money:
+    def money(self, price: float) -> str:
         """Return a price with the currency of this table."""
-        return Money(price, self.currency)
+        return str(Money(price, self.currency))
 
-    def converted(self, money: Money) -> Money:
+    def converted(self, money: Money) -> float:
         """Return an amount in the currency of this table."""
-        rate = 1 if money.currency in ("", self.currency) else self.rates[money.currency]
-        return Money(money.amount * rate, self.currency)
+        return money.amount if money.currency in ("", self.currency) else money.amount * self.rates[money.currency]
 
     def in_words(self, money: Money) -> str:
         """Return an amount as it was given, and converted if it is in another currency."""
-        ours = self.converted(money)
-        return str(ours) if money.currency in ("", self.currency) else f"{money} (about {ours})"
+        ours = self.money(self.converted(money))
+        return ours if money.currency in ("", self.currency) else f"{money} (about {ours})"
 
 
 def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
@@ -70,7 +74,8 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     if malformed or root is None or not isinstance(root.value, dict):
         raise SpecError(malformed or [Located(file, 1, 1, "this file contains no prices", "remove it")])
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
-    found, faults = validate(Prices, yamltext.plain(root), (), lambda _: known, {})
+    usual = {} if text == PRICES else read_prices().model_dump(include=_NEWER)
+    found, faults = validate(Prices, usual | yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, faults)]
     for at, line in enumerate(text.splitlines(), start=1):
         # To YAML, 1.200 is 1.2; to many people it is 1200.
@@ -79,3 +84,9 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     if found is None or wrong:
         raise SpecError(wrong)
     return found
+
+
+def load_prices(file: Path) -> Prices:
+    """Return the prices beside a cluster file, else the usual ones. Raises SpecError."""
+    path = file.parent / PRICES_FILE
+    return read_prices(cluster_text(path), str(path)) if path.exists() else read_prices()

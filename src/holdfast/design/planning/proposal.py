@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from holdfast.design.planning.answers import Answers, Hardware, Loss
+from holdfast.design.planning.answers import Answers, Loss
+from holdfast.design.planning.parsers import Hardware
 from holdfast.design.planning.prices import Prices, ServerClass
 from holdfast.design.planning.units import HOUR_S
 
@@ -32,22 +33,21 @@ class Size:
     """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
 
     ``capacity_per_s``: the requests that they serve with as many servers dead as may be. ``reasons``: (what, why).
-    ``today_gb``: the disk that today's data would need.
+    ``need``: the least that each must have. ``today_gb``: the disk that today's data would need.
     """
 
     count: int
     role: str
     server: ServerClass
-    disk_gb: int
     capacity_per_s: float
     reasons: tuple[tuple[str, str], ...]
     need: Hardware
-    today_gb: float = 0
+    today_gb: float
 
     def __str__(self) -> str:
         servers = " ".join(filter(None, (str(self.count), self.role, "servers" if self.count > 1 else "server")))
         has = f"{self.server.processors} processors, {self.server.memory_gb} GB of memory"
-        return f"{servers} with {has} and {self.disk_gb:,} GB of disk"
+        return f"{servers} with {has} and {self.need.disk_gb:,} GB of disk"
 
 
 @dataclass(frozen=True, slots=True)

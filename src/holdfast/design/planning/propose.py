@@ -61,7 +61,7 @@ def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alt
         counts.add(max(FEWEST, FEWEST * bool(answers.databases) + app_servers(answers)))
     for count in sorted(counts):
         # With `never`, a site of one server could save nothing.
-        standbys = [1] * (answers.loss is not Loss.NEVER or count == 1) + [min(count, FEWEST), count]
+        standbys = [min(count, FEWEST), count] if answers.loss is Loss.NEVER else [1, min(count, FEWEST), count]
         for standby in standbys if answers.second_place is SecondPlace.STANDBY else [0]:
             servers = lab_servers(count, standby)
             if found := cluster(answers, prices, sketch(answers, servers)):
@@ -76,7 +76,7 @@ def _best(answers: Answers, prices: Prices) -> Servers:
         servers, each = candidate
         missed, single = dict(each.misses).keys(), len(servers.hosts) == 1
         unwise = single and bool(missed - {"budget"} or answers.existing >= FEWEST)
-        too_dear = each.monthly * ("budget" in missed)
+        too_dear = each.monthly if "budget" in missed else 0
         return len(missed - {"budget"}), unwise, too_dear, each.tight(answers), each.with_work(prices)
 
     able = (each for each in _candidates(answers, prices) if answers.servers in (0, len(each[0].hosts)))

@@ -4,16 +4,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from math import ceil, inf, prod
 
-from holdfast.design.planning.answers import (
-    Answers,
-    Business,
-    Counted,
-    Extra,
-    Hardware,
-    SecondPlace,
-    Storage,
-    Traffic,
-)
+from holdfast.design.planning.answers import Answers, Business, Extra, SecondPlace, Storage
+from holdfast.design.planning.parsers import Counted, Hardware, Traffic
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Load, Size
 from holdfast.design.planning.units import DAY_S, HOUR_S, MINUTE_S, YEAR_S, months, rounded
@@ -52,10 +44,10 @@ def load_of(answers: Answers) -> Load:
     """Return the load to plan for."""
     traffic, usual = answers.rush or answers.traffic, answers.traffic
     growth, years = answers.growth ** (answers.traffic_horizon_s / YEAR_S), answers.horizon_s / YEAR_S
-    ahead = [(answers.peak, "on the busiest day")] * (not answers.rush)
+    ahead = [] if answers.rush else [(answers.peak, "on the busiest day")]
     ahead.append((growth, f"in {months(answers.traffic_horizon_s)}"))
     steps = ((f"× {round(each, 2):g}", why) for each, why in (*_factors(traffic, answers.business), *ahead))
-    per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] * (traffic.period_s > 1)
+    per_second = [(f"÷ {traffic.period_s:,.0f}", "seconds")] if traffic.period_s > 1 else []
     usual_per_s = busy_per_s(usual, answers.business)
     per_day = usual_per_s / BUSY_MINUTES * HOUR_S / BUSY_HOUR * growth
     lines = (per_day * LINES_PER_REQUEST + QUIET_LINES_PER_DAY) * answers.logs_s / DAY_S
@@ -66,7 +58,7 @@ def load_of(answers: Answers) -> Load:
         ((str(traffic), "at the peak" if answers.rush else "usually"), *per_second, *steps),
         answers.data_gb + years * answers.data_growth_gb,
         uploads_gb * answers.on_disk,
-        uploads_gb * (answers.storage is Storage.BUCKET),
+        uploads_gb if answers.storage is Storage.BUCKET else 0,
         _up(lines * LINE_GB, LEAST_LOGS_GB),
     )
 
@@ -121,9 +113,8 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
     serving = max(1, sum("app" in each for each in hosts) - dead)
     has_database = any("database" in each for each in hosts)
     worker_gb = max(each.software.worker_gb for each in answers.apps)
-    roles = [_role(each, has_database) for each in hosts]
-    for role in dict.fromkeys(roles):
-        alike = [each for each, its in zip(hosts, roles, strict=True) if its == role]
+    for role in dict.fromkeys(_role(each, has_database) for each in hosts):
+        alike = [each for each in hosts if _role(each, has_database) == role]
         app, database = "app" in alike[0], "database" in alike[0]
         app_share = app * (1 - DATABASE_SHARE * has_database) / serving
         busy = needed * (app_share + database * DATABASE_SHARE)
@@ -142,7 +133,7 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         if not able or disk_gb > LARGEST_DISK_GB:
             return ()
         server = min(able, key=lambda each: each.price)
-        down = f", with {dead} of the servers down" * bool(dead)
+        down = f", with {dead} of the servers down" if dead else ""
         fullest = "each can take over from the fullest, with" if alike[1:] else "up to"
         reasons = (
             ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
@@ -154,7 +145,7 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
             server = server.model_copy(update={"processors": int(has.processors), "memory_gb": int(has.memory_gb)})
         capacity_per_s = load.planned_per_s * (server.processors - AT_REST) / busy if busy else inf
         today_gb = max(sum(_disk(answers, today, each, has_database).values()) for each in alike)
-        found.append(Size(len(alike), role, server, disk_gb, capacity_per_s, reasons, need, today_gb / DISK_FULL))
+        found.append(Size(len(alike), role, server, capacity_per_s, reasons, need, today_gb / DISK_FULL))
     return tuple(found)
 
 
@@ -177,7 +168,7 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
         ("backup", "backups", backups_gb(load, has_database)),
         ("app", "releases", answers.app_count - 1),
         ("app", "a staging copy", staged * (load.data_gb + load.uploads_gb)),
-        ("logs", "logs and their archive", load.logs_gb * (1 + (load.logs_gb > LEAST_LOGS_GB))),
+        ("logs", "logs and their archive", load.logs_gb * (2 if load.logs_gb > LEAST_LOGS_GB else 1)),
         ("metrics", "metrics", METRICS_GB),
     )
     return {"the system": SYSTEM_DISK_GB, **{what: size for kind, what, size in uses if kind in duties}}

@@ -76,17 +76,14 @@ _OLD = "Old code must first be ported to PHP 8.4, which is not in the price. `ho
 _UNTRIED = "Holdfast has no tested example for {}. It runs as an ordinary program: try yours in a lab."
 _IMAGE = "A container cannot use shared folders, so its uploads belong in object storage. You patch its image."
 _OTHER = "Your software must run on Debian 13, speak HTTP, and run on several servers at once. Ask its maker."
-WORDPRESS = Software("WordPress", 150, "wordpress", MYSQL, advice=_PLUGINS)
-WOOCOMMERCE = Software("WooCommerce", 300, "wordpress", MYSQL, advice=_PLUGINS)
 OLD_PHP = Software("old PHP", 100, "php", MYSQL, advice=_OLD)
-OTHER = Software("other", 100, worker_gb=1.0, advice=_OTHER)
 PHP = Software("PHP", 100, "php", MYSQL, advice=_PHP)
 CONTAINER = Software("container", sample="container", advice=_IMAGE)
 # Products whose pages are mostly the same for every visitor.
 CACHEABLE = ("WordPress", "Drupal", "Joomla", "TYPO3", "MediaWiki")
 SOFTWARE = {
-    WORDPRESS: "",
-    WOOCOMMERCE: ": WordPress with WooCommerce",
+    Software("WordPress", 150, "wordpress", MYSQL, advice=_PLUGINS): "",
+    Software("WooCommerce", 300, "wordpress", MYSQL, advice=_PLUGINS): ": WordPress with WooCommerce",
     PHP: ": Laravel, Symfony, Drupal, Joomla, TYPO3, Moodle, Nextcloud, MediaWiki, Matomo, phpBB",
     Software("PHP shop", 300, "php", MYSQL, advice=_PHP): ": Magento, Shopware, PrestaShop",
     OLD_PHP: "written before 2021 and not ported since: PHP 5, PHP 7",
@@ -97,7 +94,7 @@ SOFTWARE = {
     Software("binary", 20): "compiled for Linux, as newer C# can be: Go, Rust, Elixir, .NET Core, ASP.NET Core",
     CONTAINER: "one image that serves HTTP: Docker",
     Software("static", 2, "static", NO_DATABASE, 0.1): "only files: HTML, Hugo, Jekyll",
-    OTHER: "any other web application for Linux",
+    Software("other", 100, worker_gb=1.0, advice=_OTHER): "any other web application for Linux",
     Software(
         "Windows",
         unfit="your application needs Windows, and Holdfast runs on Debian only",

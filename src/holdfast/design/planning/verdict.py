@@ -39,7 +39,7 @@ def deal_breakers(answers: Answers, prices: Prices) -> Iterator[Refusal]:
         apart = "Plan a separate server or cluster for each owner. Or give each an account at a web host."
         accept = Change("have all owners accept the shared database", {"trust": "yes"})
         yield Refusal("trust", "it cannot isolate applications that share MySQL from each other", apart, (accept,))
-    budget = prices.converted(answers.budget).amount if answers.budget else float("inf")
+    budget = prices.converted(answers.budget) if answers.budget else float("inf")
     if answers.staff is Staff.NOBODY:
         wages = AGENCY_HOURS * prices.hour
         hire = Change(f"hire an agency, for about {prices.money(wages)} a month on top", {"staff": "agency"})
@@ -68,7 +68,7 @@ def _unsupported(answers: Answers) -> Iterator[Refusal]:
         only["database"] = ", ".join(str(each.database) for each in rest)
     for kind in dict.fromkeys(each.software for each in answers.apps if each.software.unfit):
         why = kind.unfit.format(" and ".join(each.name for each in answers.apps if each.software is kind))
-        yield Refusal("software", why, kind.advice, (Change("plan for the rest only", only),) * bool(rest))
+        yield Refusal("software", why, kind.advice, (Change("plan for the rest only", only),) if rest else ())
     if answers.app_count > MOST_APPS:
         why = f"it plans at most {MOST_APPS} applications for one cluster"
         yield Refusal("software", why, "Divide them into groups, and plan each group in a folder of its own.")
@@ -77,11 +77,9 @@ def _unsupported(answers: Answers) -> Iterator[Refusal]:
         if database is not software.SQLITE:
             ways[software.EXTERNAL] = f"keep {database} outside the cluster"
         names = ", ".join("{0}" if it.database.instead else str(it.database) for it in rest)
-        changes = tuple(
-            Change(it, {"database": f"{names.format(new)} (only if you {it})"}) for new, it in ways.items()
-        )
+        changes = [Change(way, {"database": f"{names.format(new)} (only if you {way})"}) for new, way in ways.items()]
         why = f"it runs {software.DEFAULT_DATABASE} and {software.MYSQL}, not {database}"
-        yield Refusal("database", why, f"Keep your database and protect it with {database.instead}.", changes)
+        yield Refusal("database", why, f"Keep your database and protect it with {database.instead}.", tuple(changes))
 
 
 def mismatches(answers: Answers, spec: Spec) -> Iterator[Refusal]:
@@ -101,8 +99,8 @@ def missed_goals(found: Proposal) -> Iterator[Refusal]:
     """Yield the goals that the best cluster misses."""
     if cluster := found.cluster:
         for key, why in cluster.misses:
-            changes = (*_ways_out(key, found, cluster), *[_ANY] * bool(found.answers.servers))
-            yield Refusal(key, f"with a {cluster.name}, {why}", _DOWNTIME * (key == "downtime"), changes)
+            changes = (*_ways_out(key, found, cluster), *([_ANY] if found.answers.servers else []))
+            yield Refusal(key, f"with a {cluster.name}, {why}", _DOWNTIME if key == "downtime" else "", changes)
         return
     load, most = found.load, max(each.processors for each in found.prices.servers)
     yield Refusal(
@@ -119,7 +117,7 @@ def _ways_out(key: str, found: Proposal, cluster: Alternative) -> Iterator[Chang
     """Yield changes for a missed goal. The first one gives the goal up."""
     match key:
         case "budget":
-            currency = found.prices.currency * (found.prices.currency in found.prices.rates)
+            currency = found.prices.currency if found.prices.currency in found.prices.rates else ""
             yield Change("raise the budget", {key: f"{cluster.monthly}{currency}"})
             yield from (*savings(found), _NO_STANDBY, _ONE)
         case "loss" if cluster.loses:

@@ -14,7 +14,7 @@ HORIZON_MONTHS = 36
 
 def money(proposal: Proposal, price: float) -> str:
     """Return a price with its currency."""
-    return f"{price:,.0f} {proposal.prices.currency}"
+    return proposal.prices.money(price)
 
 
 def outage_length(length_s: float) -> str:
