@@ -170,5 +170,5 @@ def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:
         "connections": connections(answers),
         "horizon": months(answers.horizon_s),
     }
-    text = render(__package__, "advice.txt.j2", answers=answers, spec=spec, mysql=software.MYSQL_ADVICE, **facts)
+    text = render(__package__, "advice.txt.j2", answers=answers, spec=spec, software=software, **facts)
     return tuple(filter(None, text.splitlines()))
