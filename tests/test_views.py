@@ -64,6 +64,13 @@ def test_status_begins_with_what_is_wrong_now_the_worst_first() -> None:
     )
 
 
+def test_a_dead_host_does_not_hide_the_remedy_for_a_second_fault() -> None:
+    design = make()
+    masked = Reading(State.DOWN, reason="is masked", remedy="holdfast apply unmasks it")
+    status = status_of(design, host_down(design, "c") | {Member("store", "b"): masked})
+    assert "store@b: holdfast apply --without c unmasks it" in shown(StatusView(status))
+
+
 def test_a_warning_is_told_once_and_makes_nobody_ill() -> None:
     design = make()
     old = {

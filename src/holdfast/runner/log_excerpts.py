@@ -19,7 +19,7 @@ _ROUTINE = re.compile(
 _FOLLOWS = re.compile(
     r"starting up|shutting down|terminating connection|administrator command|not yet accepting|"
     r"check (the )?(server )?logs?|examine the log|see .* for details|received .*signal|exiting now|"
-    r"errors?(\(s\))? found in",
+    r"errors?(\(s\))? found in|has no server available|SSLEOFError",
     re.IGNORECASE,
 )
 # The frames of a stack trace in Ruby, Node or Java, Python and PHP. Their files and functions may be called "error".

@@ -10,7 +10,8 @@ from holdfast.views.status import what_is_wrong
 from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
-NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  see the remedies above"
+NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  first mend what is wrong now, as described above"
+NO_ERRORS = "  the logs of that time show no failed request"
 
 
 def present_lines(status: Status) -> Page:
@@ -36,12 +37,13 @@ def diagnosis_lines(found: Diagnosis, since: datetime, until: datetime, healed: 
         _part("What happened first", (found.first,)),
         _part("What else went wrong", found.others),
         _part("What followed", found.followed),
-        _part("What customers noticed", found.noticed) or (say(("What customers noticed", "bold")), say("  nothing")),
+        _part("What customers noticed", found.noticed) or (say(("What customers noticed", "bold")), say(NO_ERRORS)),
     ]
     remedies = dict.fromkeys(each.remedy for each in (found.first, *found.others) if each.remedy)
     lines = [line for part in parts if part for line in (*part, BLANK)]
     evidence = say("  ", (clean(found.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
-    todo = [say(f"→ {each}", indent=2, hang=2) for each in remedies] or [say(NOTHING if healed else SEE_ABOVE)]
+    todo = [say(f"→ {each}", indent=2, hang=2) for each in remedies]
+    todo = (todo or [say(NOTHING)]) if healed else [say(SEE_ABOVE), *todo]
     return Page((*lines[:2], evidence, *lines[2:], say(("What to do", "bold")), *todo))
 
 

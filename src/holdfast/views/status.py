@@ -10,7 +10,7 @@ from rich.text import Text
 from holdfast.design.cluster_status import HEALTHY, Status
 from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
-from holdfast.model.probes import Reading, State
+from holdfast.model.probes import APPLY, Reading, State
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.symbols import HEALTH, LEADING_ROLES, STATES, by_urgency
 from holdfast.views.text import clean, counted, listed, plural, unique
@@ -134,12 +134,11 @@ def problems(status: Status) -> tuple[Problem, ...]:
     """Return what is not well, the most urgent first; members of a silent host are told as one."""
     by_host = grouped((member.host, (member, reading)) for member, reading in status.members)
     found = [each for host, readings in sorted(by_host.items()) for each in _problems_on(host, dict(readings))]
-    silent = any(each.subject.startswith(_HOST) for each in found)
-    # While a host is away the others sort themselves out: looking again is what helps, not an apply.
-    findings = [
-        replace(each, remedy=_WATCH) if silent and not each.subject.startswith(_HOST) else each for each in found
-    ]
-    return tuple(sorted(findings, key=lambda each: by_urgency(each.state), reverse=True))
+    if silent := [each.subject.removeprefix(_HOST) for each in found if each.subject.startswith(_HOST)]:
+        # What has no known cause probably follows from that, and ends with the failover.
+        apply = " --without ".join((APPLY, *silent))
+        found = [replace(each, remedy=each.remedy.replace(APPLY, apply) or _WATCH) for each in found]
+    return tuple(sorted(found, key=lambda each: by_urgency(each.state), reverse=True))
 
 
 def _problems_on(host: str, readings: Mapping[Member, Reading]) -> tuple[Problem, ...]:

@@ -74,5 +74,5 @@ SYMPTOMS = (
         "a firewall between them, or no quorum: holdfast status says how the others are",
         unit=UNIT,
     ),
-    Symptom(Rank.FOLLOWS, r"asked to be the next$", "{host} takes the writes", unit=STATUS_UNIT),
+    Symptom(Rank.FOLLOWS, r"asked to be the next$", "MariaDB on {host} became the writer", unit=STATUS_UNIT),
 )

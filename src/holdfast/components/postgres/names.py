@@ -88,7 +88,7 @@ class Names:
     @property
     def patronictl(self) -> str:
         """How operators call it for this cluster, as root on one of its hosts."""
-        return "patronictl" if self.folder == CONFIGURATION else f"patronictl -c {self.config}"
+        return f"patronictl -c {self.config}"
 
     def conninfo(self, database: str = "postgres") -> str:
         """Return what ``psql -d`` takes on the server's own host."""

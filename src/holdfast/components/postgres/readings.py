@@ -64,7 +64,7 @@ def _held(answer: Mapping[str, Any]) -> Reading:
 def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str) -> str:
     """Say what helps, where the machine's difference from the design is not the cause."""
     if own.get("pause"):
-        return f"{patronictl} resume, on any host of the database"
+        return f"holdfast exec HOST -- {patronictl} resume, with any database host that is up"
     if own.get("pending_restart"):
         return APPLY
     if pid := hindrance.get("pid"):
