@@ -2,6 +2,7 @@
 
 import errno
 import json
+import os
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
@@ -115,3 +116,11 @@ def test_a_disk_without_any_room_is_named_and_not_its_number(
     with pytest.raises(SystemExit):
         main({"ask": "act"}, stay=False)
     assert "remove something" in json.loads(capsys.readouterr().out)["why"]
+
+
+def test_a_deleted_file_that_is_still_open_is_named_with_its_process(tmp_path: Path) -> None:
+    path = tmp_path / "export.tmp"
+    path.write_bytes(b"x" * 3 * MIB)
+    with path.open():
+        path.unlink()
+        assert what_fills(tmp_path, 10) == f"{path}, deleted but held open by process {os.getpid()} (3 MB)"

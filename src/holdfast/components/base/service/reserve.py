@@ -1,13 +1,16 @@
 #!/usr/bin/python3 -Es
-"""base-reserve check|settle: room on every disk with data, taken by a file that nobody needs.
+"""base-reserve check|settle|usage: room on every disk with data, taken by a file that nobody needs.
 
 When a disk is full, the file goes: engines start again, and there is time to remove something. When there is room
 again, the file is recreated. ``check`` says what is due, and what fills the disk; it exits 0 when nothing is.
+``usage`` says at any time what fills each disk.
 """
 
 import os
 import sys
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from glob import glob
 from pathlib import Path
 
 from holdfast.host import commands
@@ -26,6 +29,7 @@ SHARE, LEFT = 20, 4
 # So much room, in reserves, lets one be made: it must not fill the disk itself.
 ROOMY = 3
 DU_TIMEOUT_S = 12.0
+DELETED = " (deleted)"
 # They hold nine of ten files, so looking at them takes longest, and fill no disk.
 PROGRAMS = ("/usr/lib", "/usr/share")
 
@@ -66,14 +70,29 @@ def heaviest(sizes: Iterable[tuple[int, str]], most: int = 3) -> list[tuple[int,
     return deepest[:most]
 
 
+def deleted_files(folder: Path, skipped: Sequence[str], least_mib: int) -> list[tuple[int, str]]:
+    """Return large files below a folder that are deleted but still open, which du cannot see, as (MiB, words)."""
+    found: dict[int, tuple[int, str]] = {}
+    for link in glob("/proc/[0-9]*/fd/*"):  # noqa: PTH207 (Path.glob fails when a process ends meanwhile)
+        with suppress(OSError):
+            path = Path(link).readlink()
+            here = path.is_relative_to(folder) and not any(map(path.is_relative_to, skipped))
+            if here and path.name.endswith(DELETED) and not str(path).startswith("/memfd:"):
+                facts, name = Path(link).stat(), str(path).removesuffix(DELETED)
+                words = f"{name}, deleted but held open by process {link.split('/')[2]}"
+                found.setdefault(facts.st_ino, (facts.st_blocks * 512 // MIB, words))
+    return [each for each in found.values() if each[0] >= least_mib]
+
+
 def what_fills(folder: Path, total_mib: int) -> str:
     """Return in words what takes most of a disk, "" when it is not known in time; under a tenth nothing is named."""
     # Not `-x`: on an overlay each file seems to be on another disk than its folder.
-    skipped = [f"--exclude={each}" for each in (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text()))]
-    argv = ["du", "-am", f"--threshold={max(total_mib // 10, 1)}M", *skipped, str(folder)]
+    skipped, least_mib = (*PROGRAMS, *mounted_below(folder, MOUNTS.read_text())), max(total_mib // 10, 1)
+    argv = ["du", "-am", f"--threshold={least_mib}M", *(f"--exclude={each}" for each in skipped), str(folder)]
     # By timeout(1), which leaves us what du has found until then.
     done = commands.run(["timeout", f"{DU_TIMEOUT_S:g}", *argv], 2 * DU_TIMEOUT_S)
     found = [(int(size), path) for size, _, path in (line.partition("\t") for line in done.stdout.splitlines())]
+    found += deleted_files(folder, skipped, least_mib)
     named = ", ".join(f"{path} ({size} MB)" for size, path in heaviest(found) if path != str(folder))
     return named or ("" if done.timed_out else "many small files")
 
@@ -102,6 +121,14 @@ def check(paths: Sequence[Path]) -> str:
     return "; ".join(notes)
 
 
+def usage(paths: Sequence[Path]) -> str:
+    """Return a line for each disk: how much is left, and what takes most of it."""
+    return "\n".join(
+        f"{where}: {free} of {total} MB left; most is in {what_fills(where, total - free) or 'an unknown place'}"
+        for where, total, free in map(disk_of, paths)
+    )
+
+
 def settle(paths: Sequence[Path]) -> None:
     """Do what is due."""
     for path in paths:
@@ -119,5 +146,7 @@ if __name__ == "__main__":
     PATHS = reserves(MOUNTS.read_text())
     if sys.argv[1:] == ["settle"]:
         settle(PATHS)
+    elif sys.argv[1:] == ["usage"]:
+        print(usage(PATHS))
     elif WORDS := check(PATHS):
         sys.exit(WORDS)
