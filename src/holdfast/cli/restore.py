@@ -133,6 +133,8 @@ def _restore_data(
 ) -> None:
     """Bring back all data of a layer, a ``part`` of it (a database or "", a table or ""), or a copy beside it."""
     design, engine = cluster.design, _engine(cluster.design, layer)
+    if others := [each.name for each in design.spec.of_kind("database") if design.serving(each.name) != engine]:
+        say(f"this restores the layer {layer} only; for another database, use --layer {' or '.join(others)}")
     # The leader archives its newest WAL or binlog first.
     kept = [each for each in asyncio.run(cluster.backups(thorough=True)) if each.database == layer]
     sources = _sources(cluster, layer, wanted, kept)

@@ -20,7 +20,7 @@ SYMPTOMS = (
         Rank.PROCESS,
         r"^(?P<unit>\S+): Main process exited, code=killed, status=\d+/(?P<signal>KILL|SEGV|ABRT|BUS|ILL)",
         "{unit} on {host} was killed (signal {signal})",
-        "systemd has started it again; its own last lines say more: holdfast logs --unit {unit}",
+        "systemd restarts the cluster's own units; to see why it died: holdfast logs --unit {unit}",
     ),
     Symptom(
         Rank.PROCESS,
