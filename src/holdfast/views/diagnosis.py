@@ -11,6 +11,7 @@ from holdfast.views.text import clean
 
 EVIDENCE_LENGTH = 200
 NOTHING, SEE_ABOVE = "  nothing: the cluster healed itself", "  first mend what is wrong now, as described above"
+IF_AGAIN = "  nothing, if the cluster is healthy again; should it recur:"
 NO_ERRORS = "  the logs of that time show no failed request"
 
 
@@ -43,8 +44,8 @@ def diagnosis_lines(found: Diagnosis, since: datetime, until: datetime, healed: 
     lines = [line for part in parts if part for line in (*part, BLANK)]
     evidence = say("  ", (clean(found.first.line)[:EVIDENCE_LENGTH], "dim"), hang=2)
     todo = [say(f"→ {each}", indent=2, hang=2) for each in remedies]
-    todo = (todo or [say(NOTHING)]) if healed else [say(SEE_ABOVE), *todo]
-    return Page((*lines[:2], evidence, *lines[2:], say(("What to do", "bold")), *todo))
+    lead = SEE_ABOVE if not healed else IF_AGAIN if todo else NOTHING
+    return Page((*lines[:2], evidence, *lines[2:], say(("What to do", "bold")), say(lead), *todo))
 
 
 def _part(title: str, events: Iterable[Event]) -> tuple[Line, ...]:
