@@ -159,7 +159,7 @@ def answers_page() -> str:
     """Return docs/reference/answers.md."""
     intro = (
         "The questions of `holdfast init`. Answer them on the terminal, in `answers.yaml`, or as options "
-        "(`-a data=5GB`); `servers` and `page_ms` are never asked. Values marked with * depend on other "
+        "(`-a data=5GB`); `horizon`, `servers` and `page_ms` are never asked. Values marked with * depend on other "
         "answers. Where a question has choices, give a number, a name, or one of the examples beside it. "
         "[How to plan](../how-to/plan.md) explains the result."
     )

@@ -9,7 +9,7 @@ from math import isinf
 from rich.text import Text
 
 from holdfast.design.planning.alternatives import BY_HAND_S, PLACE_S, rebuild_s
-from holdfast.design.planning.answers import Answers, Hosting, SecondPlace
+from holdfast.design.planning.answers import Answers, Extra, Hosting, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal, Remedy, Size
 from holdfast.design.planning.propose import OFF_PEAK
 from holdfast.design.planning.questions import QUESTIONS
@@ -133,6 +133,9 @@ def conditions(found: Proposal) -> Iterator[str]:
         needed.append(f"{CONDITION}you rent OpenSearch, which Magento requires")
     if needed:
         yield f"This plan holds {joined(needed)}. Any cost of that comes on top."
+    if Extra.OTHER in found.answers.extras:
+        extras = joined([f'"{words}"' for key, words in found.answers.unused if key == "extras"])
+        yield f"Nothing is planned or priced for {extras}. If that takes a service of its own, rent it separately."
     if "horizon" in found.answers.given:
         yield f"These sizes and this price last for {months(found.answers.horizon_s)} only. Plan again before then."
     if found.cluster and not found.refusals and found.cluster.tight(found.answers):
@@ -224,7 +227,7 @@ def _alternatives(found: Proposal) -> Iterator[Line]:
     yield from columns([*([Text(each, "dim") for each in head] for head in (upper, lower)), *rows], indent=2)
     place = amount(PLACE_S[found.answers.hosting])
     legend = f"Estimates; prices of {found.prices.date}, without tax and traffic fees."
-    legend += f" Downtime includes {place} a year without power or network."
+    legend += f" Downtime includes {place} a year without power or network, unless a second site takes over."
     counts = [sum(size.count for size in each.sizes) for each in found.alternatives if each.by_holdfast]
     legend += " More servers can cost less, because each is smaller." if counts != sorted(counts) else ""
     yield say((legend, "dim"), indent=2)

@@ -8,7 +8,7 @@ from holdfast.design.planning.parsers import Hardware, Money, Traffic
 from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, MYSQL, Database, Layout, Software
 from holdfast.design.planning.units import YEAR_S
 
-_IT_STAFF = "IT team, IT guy, IT staff, IT person, IT department, technician, outsourced, agency"
+_IT_STAFF = "IT team, IT guy, IT staff, IT person, IT people, IT department, technician, outsourced, agency"
 
 
 class Business(Choice):

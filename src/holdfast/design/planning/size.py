@@ -136,7 +136,10 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
         down = f", with {dead} of the servers down" if dead else ""
         fullest = "each can take over from the fullest, with" if alike[1:] else "up to"
         reasons = (
-            ("processors", f"{rounded(least)} needed to stay below {FULL * 100:.0f} % load at the peak{down}"),
+            (
+                "processors",
+                f"{ceil(10 * least) / 10:g} needed to stay below {FULL * 100:.0f} % load at the peak{down}",
+            ),
             ("memory", _shares(memory)),
             ("disk", f"in {months(answers.horizon_s)}, {fullest} {_shares(disk)}; a fifth stays free"),
         )

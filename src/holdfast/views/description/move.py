@@ -24,9 +24,9 @@ def move_plan(design: Design, application: str, move: Move, answers: Answers | N
     parts = _parts(design, application, move)
     if answers and load_of(answers).bucket_gb:
         yield (
-            f"**First fill the bucket.** {bucket_words(answers)} Use your software's migration tool, or rclone: "
-            "`holdfast import` does not do it. Copy what is new once the old site is closed, and the other way if "
-            "you go back."
+            f"**First fill the bucket.** {bucket_words(answers)} Follow your software's manual: a plain copy is not "
+            "always enough, and `holdfast import` does not do it. Copy what is new once the old site is closed, and "
+            "the other way if you go back."
         )
         if UPLOADS in parts:
             parts[WORKING_FILES] = parts.pop(UPLOADS)
@@ -58,6 +58,8 @@ def move_outage_words(design: Design, application: str, move: Move) -> str:
         return "Moving in takes the service offline once; a rehearsal will show for how long."
     basis = "based on the rehearsal" if all(each.rehearsal for each in parts) else "a rough estimate until rehearsed"
     long = " A database specialist can shorten that." if _too_long(move.dump) else ""
+    if not long and any(map(_too_long, parts)):
+        long = " Copying the files beforehand shortens that."
     return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{long}"
 
 

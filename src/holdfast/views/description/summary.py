@@ -138,7 +138,7 @@ def _verdict(subject: Subject, proposal: Proposal) -> Iterator[str]:
             yield "Change the design, or accept that it misses the goals named above."
         else:
             yield "On paper, the design meets every goal."
-        yield other_way(proposal) or "With wages counted, no hosting service meets your goals for less."
+        yield other_way(proposal) or "Each hosting service misses a goal or your budget, or costs more with wages."
     if proposal.answers.unused or assumptions(proposal.answers):
         yield "This is provisional until the open questions are settled."
 
@@ -236,9 +236,9 @@ def _open_questions(subject: Subject) -> Iterator[str]:
         and not spec.entry.moved_by_provider
     ):
         yield (
-            "**How do visitors get in?** The cluster file's floating address does not move at a provider. Give "
-            "`holdfast init` your servers' addresses. Your provider's failover is in the price. It may send "
-            f"visitors to a dead server for {amount(entry_s(proposal.answers.hosting))}."
+            "**How do visitors get in?** The floating address in the cluster file and in these chapters does not "
+            "move at a provider. Give `holdfast init` your servers' addresses, and it writes the way in that does. "
+            f"That is in the price, and takes {amount(entry_s(proposal.answers.hosting))} to fail over."
         )
     if spec.sites:
         yield "**Who may switch sites, also at night?** The standby site waits until a person decides."
