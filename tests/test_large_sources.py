@@ -107,6 +107,7 @@ def test_a_link_in_the_former_release_does_not_become_part_of_the_next(tmp_path:
 
 
 def test_each_application_keeps_its_own_number_of_releases(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     data = packed([])
     for path in ("one/releases/1", "two/releases/1", "two/releases/2"):
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(data)))
