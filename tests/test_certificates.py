@@ -144,7 +144,8 @@ class Host:
         self.ca = folder / "ca.crt"
         self.ca.write_text(self.root.certificate)
         self.reloaded: list[str] = []
-        pem = File(str(folder / "host.pem"), f"{value('pki/host/a.crt')}\n{value('pki/host/a.key')}\n")
+        text = f"{value('pki/host/a.crt')}\n{value('pki/host/a.key')}\n"
+        pem = File(str(folder / "host.pem"), text, owner=folder.owner(), group=folder.group())
         self.parts = (WANTED, pem)
 
     def values(self, made: datetime) -> dict[str, str]:

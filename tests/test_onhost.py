@@ -290,6 +290,7 @@ def test_a_probe_that_hangs_is_ended() -> None:
 
 
 @pytest.mark.parametrize("leads", [True, False])
+@pytest.mark.skipif(os.geteuid() != 0, reason="the kernel limits how often others may renice a session")
 def test_looking_comes_after_what_the_server_is_there_for(leads: bool) -> None:
     probe = {"key": "k", "argv": ["sh", "-c", "ps -o ni= -p $$; cat /proc/self/autogroup"], "timeout_s": 5}
     done = subprocess.run(

@@ -187,7 +187,7 @@ def test_a_server_tells_what_belongs_to_somebody_else(tmp_path: Path) -> None:
     (tmp_path / "deep").mkdir()
     (tmp_path / "deep" / "file").touch()
     assert evidence.wrong_owner(tmp_path, me) == []
-    assert evidence.wrong_owner(tmp_path, "nobody") == [str(tmp_path), me, "nobody"]
+    assert evidence.wrong_owner(tmp_path, "daemon") == [str(tmp_path), me, "daemon"]
     assert evidence.ailing(tmp_path / "gone", me) == {"missing": "No such file or directory"}
 
 

@@ -196,6 +196,7 @@ def test_the_server_lists_links_and_pipes_without_reading_them(tmp_path: Path) -
     assert listing.now == {"a.php": (digest("1"), 1), "etc": ("link to /etc", 0), "pipe": ("other", 0)}
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="code is told from uploads by belonging to root")
 def test_no_upload_runs_on_a_copy_by_way_of_a_link(tmp_path: Path) -> None:
     texts = (each.content for each in designs("galera")[1].parts[COPY] if isinstance(each, File))
     start = next(each for each in texts if "uploads=()" in each).partition("# For php_value")[0]

@@ -182,6 +182,7 @@ def test_after_a_fire_a_new_server_gets_the_state_from_the_storage(desk: Desk) -
 def test_a_server_gets_files_out_of_a_storage_and_keeps_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("holdfast.host.ledger.LEDGER", tmp_path / "ledger.json")
     installed: list[str] = []
     monkeypatch.setattr(storage, "install", lambda _ledger, parts: installed.append(parts[0]["name"]))
     folder = tmp_path / "storage"

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import re
 import socket
 import subprocess
@@ -147,6 +148,7 @@ def test_a_port_that_answered_while_we_did_not_run_is_not_silent() -> None:
         assert list(connect.tried([server.getsockname()], wait_s=0).values()) == [connect.OPEN]
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="once there is a lab, only root can look for a ledger")
 def test_the_operator_hears_in_words_that_a_question_got_no_answer() -> None:
     request = {"parts": [{"kind": "step", "key": "step:s", "unless": ["sh", "-c", "exit 124"]}]}
     done = subprocess.run(agent.ARGV, input=agent.payload("look", request), capture_output=True, timeout=60)

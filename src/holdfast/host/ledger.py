@@ -53,7 +53,7 @@ def read_ledger() -> Ledger:
     except ValueError:
         before = LEDGER.with_name(BEFORE).read_bytes()
         found = json.loads(before)
-        replace(LEDGER, before, 0o600, 0, 0)
+        replace(LEDGER, before, 0o600)
     empty = Ledger(
         files={}, units={}, owed={}, archives=[], masked=[], installing=[], vault="", design="", version="", state={}
     )
@@ -64,10 +64,10 @@ def write_ledger(ledger: Ledger) -> None:
     """Write the ledger atomically."""
     if LEDGER.exists():
         hard_link(LEDGER.with_name(BEFORE), LEDGER)
-    replace(LEDGER, json.dumps(ledger, indent=1, sort_keys=True).encode(), 0o600, 0, 0)
+    replace(LEDGER, json.dumps(ledger, indent=1, sort_keys=True).encode(), 0o600)
     names = "".join(f"{name}\n" for name in sorted(ledger["units"]))
     if digest_of(LEDGER.with_name(UNITS)) != text_digest(names):
-        replace(LEDGER.with_name(UNITS), names.encode(), 0o644, 0, 0)
+        replace(LEDGER.with_name(UNITS), names.encode(), 0o644)
 
 
 def text_digest(text: str) -> str:

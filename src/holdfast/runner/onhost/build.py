@@ -85,7 +85,7 @@ def answer(request: Data) -> Data:
         # What an operator left who was lost.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(GIVEN.parent, 0o700, 0, 0)
-        replace(GIVEN, request["given"].encode(), 0o600, 0, 0)
+        replace(GIVEN, request["given"].encode(), 0o600)
         try:
             make(request, source)
         finally:
@@ -145,7 +145,7 @@ def debian(packages: list[str], home: str) -> Path:
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if is_file(Path(path)):
             with reading(Path(path)) as file:
-                replace(inside(root, path), file.read(), 0o644, 0, 0)
+                replace(inside(root, path), file.read(), 0o644)
     return root
 
 
@@ -166,7 +166,7 @@ def install(root: Path, needed: Path, request: Data) -> None:
     try:
         make_folder(needed, 0o755, 0, 0)
         for name, text in request["inputs"].items():
-            replace(needed / name, text.encode(), 0o644, 0, 0)
+            replace(needed / name, text.encode(), 0o644)
         give(needed, NOBODY)
         shell(root, request["needed"], request["install"], {}, SYSTEM_PATH)
         examined(needed)
@@ -220,7 +220,7 @@ def send_release(own: Path, without: Iterable[str], there: Iterable[str]) -> Non
     with scratch(FOLDER) as alone:
         apart = take_pieces(own, alone)
         names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in apart.items()}
-        replace(alone / PIECES, json.dumps(names).encode(), 0o644, 0, 0)
+        replace(alone / PIECES, json.dumps(names).encode(), 0o644)
         send("release", own, (*without, *apart), alone / PIECES)
         paths = {piece: apart[name] for name, piece in names.items()}
         for piece in sorted(paths.keys() - set(there)):

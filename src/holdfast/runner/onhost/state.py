@@ -22,7 +22,7 @@ def answer(request: Data) -> Data:
         make_folder(FOLDER, 0o700, os.geteuid(), os.getegid())
     if "large" in request:
         place = FOLDER / request["large"]
-        with received(FOLDER, request["size_bytes"]) as file, replacing(place, 0o644, 0, 0) as fresh:
+        with received(FOLDER, request["size_bytes"]) as file, replacing(place, 0o644) as fresh:
             shutil.copyfileobj(file, fresh)
         return {}
     if "wanted" not in request:
@@ -43,7 +43,7 @@ def keep(files: Data, names: list[str], stamp: Data) -> Data:
     missing = sorted(set(names) - set(there) - set(files))
     if not missing:
         for name, data in files.items():
-            replace(FOLDER / name, base64.b64decode(data), 0o644, 0, 0)
+            replace(FOLDER / name, base64.b64decode(data), 0o644)
         write_ledger(read_ledger() | {"state": stamp})
         for name in set(there) - set(names):
             remove(there[name])

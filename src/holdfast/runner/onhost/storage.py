@@ -1,6 +1,7 @@
 """Getting files out of a storage elsewhere, on a server that has nothing of the cluster yet."""
 
 import base64
+import os
 from pathlib import Path
 
 from holdfast.host.files import make_folder, remove, replace
@@ -22,10 +23,10 @@ def answer(request: Data) -> Data:
     folder = target.parent
     remove(folder)
     try:
-        make_folder(folder, 0o700, 0, 0)
-        make_folder(target, 0o700, 0, 0)
+        make_folder(folder, 0o700, os.geteuid(), os.getegid())
+        make_folder(target, 0o700, os.geteuid(), os.getegid())
         for path, content in request["files"].items():
-            replace(Path(path), content.encode(), 0o600, 0, 0)
+            replace(Path(path), content.encode(), 0o600)
         must(request["argv"], COPY_TIMEOUT_S)
         return {path.name: base64.b64encode(path.read_bytes()).decode() for path in target.iterdir()}
     finally:

@@ -67,7 +67,7 @@ def start(request: Data) -> None:
     if not (owner := APPLY_LOCK.read_text()):
         raise Failed("nobody was heard here for half a minute, so this server has given the lock free: try again")
     note = json.loads(owner) | {"what": request["what"], "aloud": request.get("aloud", False)}
-    replace(NOTE, json.dumps(note).encode(), 0o600, 0, 0)
+    replace(NOTE, json.dumps(note).encode(), 0o600)
     remove(OUTPUT)
     aside = ASIDE if request["aside"] else ()
     properties = (f"RuntimeMaxSec={request['timeout_s']:g}", f"StandardOutput=append:{OUTPUT}", *aside)
