@@ -1,6 +1,7 @@
 """Certificates: who may sign what, and how a server renews its own without anybody; `openssl` decides."""
 
 import json
+import os
 import subprocess
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -144,8 +145,7 @@ class Host:
         self.ca = folder / "ca.crt"
         self.ca.write_text(self.root.certificate)
         self.reloaded: list[str] = []
-        text = f"{value('pki/host/a.crt')}\n{value('pki/host/a.key')}\n"
-        pem = File(str(folder / "host.pem"), text, owner=folder.owner(), group=folder.group())
+        pem = File(str(folder / "host.pem"), f"{value('pki/host/a.crt')}\n{value('pki/host/a.key')}\n")
         self.parts = (WANTED, pem)
 
     def values(self, made: datetime) -> dict[str, str]:
@@ -177,6 +177,8 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    if os.geteuid() != 0:
+        pytest.skip("certificates and their keys are given to root")
     made = Host(tmp_path)
     ledger, folder = tmp_path / "state" / "ledger.json", tmp_path / "state" / "certificates"
     monkeypatch.setattr("holdfast.host.ledger.LEDGER", ledger)

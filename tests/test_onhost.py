@@ -37,15 +37,8 @@ def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def a_file(path: Path, content: str, **more: object) -> Data:
-    part = {
-        "kind": "file",
-        "key": f"file:{path}",
-        "path": str(path),
-        "content": content,
-        "owner": USER,
-        "group": GROUP,
-    }
-    return part | {"mode": 0o640, "unit": "", "effect": "none", "early": False, "sensitive": False} | more
+    part = {"kind": "file", "key": f"file:{path}", "path": str(path), "content": content, **NO_UNIT}
+    return part | {"owner": USER, "group": GROUP, "mode": 0o640, "early": False, "sensitive": False} | more
 
 
 def looked(*parts: Data) -> Data:

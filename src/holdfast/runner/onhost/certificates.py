@@ -1,6 +1,5 @@
 """Checking and installing the certificates of a server, and filling them into the files of engines."""
 
-import os
 import re
 import time
 
@@ -56,11 +55,11 @@ def _looked(part: Data, lasting: set[str]) -> Data:
 def put_certificate(ledger: Ledger, member: str, part: Data) -> None:
     """Put a fresh certificate and its issuer in place; the issuer last, for looking trusts it."""
     own, issuer = paths_of(part["name"])
-    make_folder(certificates.FOLDER, 0o700, os.geteuid(), os.getegid())
+    make_folder(certificates.FOLDER, 0o700, 0, 0)
     for path, text in ((own, part["pem"]), (issuer, part["issuer"])):
         ledger["files"][str(path)] = {"sha256": text_digest(text), "member": member}
         write_ledger(ledger)
-        replace(path, text.encode(), 0o600)
+        replace(path, text.encode(), 0o600, 0, 0)
 
 
 def filled(part: Data) -> str:
