@@ -3,7 +3,8 @@
 from hypothesis import settings
 
 # How long an example takes says something of the computer only: beside a lab single ones took more than a second.
-settings.register_profile("whole", deadline=None, max_examples=100)
+# Only the fast loop explores at random: a new user's `make test` must not depend on luck.
+settings.register_profile("whole", deadline=None, max_examples=100, derandomize=True)
 settings.register_profile("fast", deadline=None, max_examples=10)
 
 

@@ -42,7 +42,9 @@ BASE: dict[str, Any] = {
 }
 SIGNS = ["'", '"', "\n", "$(id)", "`id`", ";", "%h", "{{ 7 * 7 }}", "@@database/app@@", "@@", "@", "\\", " ", "a"]
 SIGNS += ["ü", "🛒", "#", "${HOME}", "}", "/", "-", ".", "=", "\t", ",", "&&", "a" * 300, "\u2028", "%", "$"]
-HOSTILE = st.lists(st.sampled_from(SIGNS), min_size=1, max_size=6).map("".join) | st.text(max_size=20)
+# Hypothesis draws words from our source. A plain one may be a keyword that changes the design, as in `cache: none`.
+ODD = st.text(max_size=20).filter(lambda text: not re.fullmatch("[a-z]+", text))
+HOSTILE = st.lists(st.sampled_from(SIGNS), min_size=1, max_size=6).map("".join) | ODD
 Path = tuple[str, ...]
 # What a key is called where the file gives the name: IT, but for these.
 KEYS = {"hosts": "a", "parameters": "application_name", "check": "question"}
