@@ -44,6 +44,16 @@ with psycopg.connect(os.environ["DATABASE_URL"]) as session:
     finally:
         signal("CONT")
 """
+# Each turn of HAProxy's event loop takes so long that handshakes end just as their time is over.
+SLOW_TURNS = r"""
+import socket
+
+with socket.socket(socket.AF_UNIX) as admin:
+    admin.connect("/run/haproxy/admin.sock")
+    for line in ["prompt; expert-mode on", *(f"debug dev delay {ms}" for ms in (65, 75, 95) for _ in range(35))]:
+        admin.sendall(f"{line}\n".encode())
+        admin.recv(1024)
+"""
 WITH_DATABASE = 'set -a; . /etc/holdfast/app.env; exec python3 -c "$0"'
 
 
@@ -105,3 +115,16 @@ def test_more_sessions_than_the_database_takes_wait_and_none_is_refused(cluster:
 def test_a_leader_that_is_slow_to_answer_checks_keeps_its_sessions(cluster: LabCluster) -> None:
     leader = cluster.leader("postgres")
     assert cluster.inside(leader, "sh", "-c", WITH_DATABASE, STARVED) == "1\n"
+
+
+def test_a_busy_router_does_not_take_its_leaders_for_dead(cluster: LabCluster) -> None:
+    leaders = {"sql_leader": cluster.leader("postgres"), "cache_primary": cluster.leader("valkey")}
+
+    def count(column: str) -> list[int]:
+        return [int(statistic(cluster, host, *each, column)) for host in cluster.hosts for each in leaders.items()]
+
+    failed, down = count("chkfail"), count("chkdown")
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda host: cluster.inside(host, "python3", "-c", SLOW_TURNS), cluster.hosts))
+    assert count("chkdown") == down
+    assert count("chkfail") != failed, "no check was late"

@@ -33,6 +33,8 @@ STATISTICS = "/run/haproxy/statistics.sock"
 CONNECT_MS = 250
 # For the leader at two sites. HAProxy counts a check's TLS handshake as connecting: three round trips.
 FAR_CONNECT_MS = 1000
+# How long a check waits for its answer, once it is connected.
+CHECK_S = 2
 # Longer than a database or a cache takes to have another leader.
 WAIT_MS = 5000
 # Left on each database server for its own programs, backups and administrators.
@@ -235,7 +237,7 @@ def _sessions(spec: Spec) -> str:
     connect_ms = FAR_CONNECT_MS if spec.sites else CONNECT_MS
     # A server that does not lead is asked as often as it may take to connect to it.
     times = {"wait_ms": WAIT_MS, "connect_ms": connect_ms + 50, "glance_ms": connect_ms + 10}
-    return render(__package__, "sessions.lua.j2", **times)
+    return render(__package__, "sessions.lua.j2", check_s=CHECK_S, **times)
 
 
 def _configuration(context: Context) -> str:
@@ -246,6 +248,7 @@ def _configuration(context: Context) -> str:
         sessions_program=SESSIONS_PROGRAM,
         connect_ms=CONNECT_MS,
         far_connect_ms=FAR_CONNECT_MS,
+        check_s=CHECK_S,
         wait_ms=WAIT_MS,
         statistics=STATISTICS,
         metrics=f"{context.host.address}:{METRICS_PORT}" if context.spec.of_kind("metrics") else "",

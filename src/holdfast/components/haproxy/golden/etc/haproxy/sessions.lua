@@ -86,9 +86,16 @@ end)
 -- Busy is not dead. HAProxy counts a check's TLS handshake as connecting, and a leader under load misses that limit
 -- (L6TOUT: its host has taken the connection). Load can last, so such checks never count unless another server leads.
 -- A program that accepts nothing at all fills its listen backlog; then its checks fail as those of a dead host do.
+-- A handshake that ends just as HAProxy notices the limit is called L7TOUT, long before `timeout check` is over.
+local EARLY_MS = 1800
+
+local function is_late_handshake(check)
+  return check.reason.short == "L6TOUT" or (check.reason.short == "L7TOUT" and check.duration < EARLY_MS)
+end
+
 core.event_sub({ "SERVER_CHECK" }, function(_, server)
   local farm = server.proxy_name
-  if led[farm] and server.check.reason.short == "L6TOUT" and core.backends[farm]:get_srv_act() == 1 then
+  if led[farm] and is_late_handshake(server.check) and core.backends[farm]:get_srv_act() == 1 then
     if server.reference:get_stats().status:find("^UP") then
       server.reference:check_force_up()
     end
