@@ -118,6 +118,16 @@ def test_every_client_learns_who_replaces_a_dead_server(tmp_path_factory: pytest
             assert site.inside(host, "systemctl", "show", "-p", "MainPID", MOUNT) == client
 
 
+def test_apply_restarts_a_client_that_hangs(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """The first apply can leave one: it has read the volume in the moment before that was told to use TLS."""
+    with own_cluster(tmp_path_factory, "folder", SPEC, "well") as site:
+        site.holdfast("apply", "-y", timeout_s=400)
+        site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "1")
+        site.inside("a", "sh", "-c", f"systemctl kill --signal STOP {MOUNT}; sleep 2")
+        assert "a: step mount the shared folder" in site.holdfast("apply", "-y", timeout_s=400).stdout
+        assert site.inside("a", "ls", f"{FOLDER}/") == "b-0\n"
+
+
 def test_crashes_of_the_engine_cost_no_copy(tmp_path_factory: pytest.TempPathFactory, measured: Measured) -> None:
     """Its managing daemon once crashed while a host left, and took the process that serves the files along."""
 

@@ -100,7 +100,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one host."""
     keeps = context.host.name in context.layer.hosts
     facts = File(FACTS, _facts(context))
-    is_there = ("mountpoint", "--quiet", mounted(context.layer.name))
+    is_there = (PROGRAM, "has", mounted(context.layer.name))
     return (
         Package("glusterfs-client", MOUNT),
         Package("python3"),
@@ -188,7 +188,7 @@ def _folders(context: Context) -> Iterator[Part]:
     """Yield what makes the folders of each application. A number is all that a shared folder knows of an owner."""
     for site in users(context.spec, context.layer):
         for name, path in shared(context.spec, site).items() if context.host.name in site.hosts else ():
-            words, is_there = (PROGRAM, "folder", MOUNT, path, str(owner(site))), ("test", "-d", path)
+            words, is_there = (PROGRAM, "folder", MOUNT, path, str(owner(site))), (PROGRAM, "has", path)
             yield Step(f"the shared folder {name} of {site.name}", words, is_there, timeout_s=MADE_WITHIN_S)
 
 

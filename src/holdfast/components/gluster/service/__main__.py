@@ -13,6 +13,7 @@ gluster-tool scrub                  compare all bricks byte for byte, and heal t
 gluster-tool relay PORT             connect the client, at standard input and output, to a server that answers
 gluster-tool mount UNIT             have the folder mounted, as soon as enough servers answer
 gluster-tool folder UNIT PATH UID   make the folder of an application
+gluster-tool has PATH               whether the folder is mounted and has this directory; no, if the client hangs
 gluster-tool status                 how the folder is here, as JSON
 """
 
@@ -27,7 +28,17 @@ from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
 from .status import has_room, status
-from .volume import brick_is_made, expel, has_brick, make_brick, make_folder, make_volume, mount, volume_is_made
+from .volume import (
+    brick_is_made,
+    expel,
+    has_brick,
+    has_folder,
+    make_brick,
+    make_folder,
+    make_volume,
+    mount,
+    volume_is_made,
+)
 
 
 def upkeep(unit: str) -> None:
@@ -80,6 +91,8 @@ def main(*words: str) -> None:
                 # A client that started too early can look mounted for a moment.
                 mount(unit)
                 make_folder(path, int(number))
+            case ("has", path):
+                sys.exit(not has_folder(path))
             case ("status",):
                 print(json.dumps(status()))
             case _:

@@ -226,6 +226,11 @@ def mount(unit: str) -> None:
         raise Failed(f"{facts().mounted} is not mounted after {MOUNT_TIMEOUT_S:g} s: see journalctl -u {unit}")
 
 
+def has_folder(path: str) -> bool:
+    """Tell whether the mounted folder has a directory. A client that hangs has none, so `mount` restarts it."""
+    return is_mounted() and Path(path).is_dir()
+
+
 def make_folder(path: str, number: int) -> None:
     """Make the folder of an application. Only root can write beside it, so nobody has put a link there.
 
