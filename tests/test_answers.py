@@ -287,8 +287,9 @@ def test_a_queue_or_a_cache_counts_wherever_it_is_named() -> None:
     assert (in_words(answers, "extras"), answers.unused) == ("mail, queue, cache", ())
 
 
-def test_traffic_at_the_peak_gets_no_assumed_peak_on_top() -> None:
-    given = {"traffic": "80 req/s at peak"}
+@pytest.mark.parametrize("traffic", ["80 req/s at peak", "20 requests a second peak", "peak 80 req/s"])
+def test_traffic_at_the_peak_gets_no_assumed_peak_on_top(traffic: str) -> None:
+    given = {"traffic": traffic}
     assert (understood(given).peak, understood(given).unused) == (1, ())
     assert [understood(given | each).peak for each in ({"peak": "2x"}, {"traffic": "80 req/s off peak"})] == [2, 3]
 
@@ -301,3 +302,7 @@ def test_a_database_goes_to_the_application_that_it_names() -> None:
 def test_no_room_is_planned_for_staging_that_cannot_work() -> None:
     answers = understood({"extras": "staging, mail", "second_place": "standby"})
     assert (in_words(answers, "extras"), answers.unused[0][0]) == ("mail", "extras")
+
+
+def test_growth_may_be_called_more() -> None:
+    assert in_words(understood({"uploads_growth": "80 GB more each year"}), "uploads_growth") == "80 GB a year"

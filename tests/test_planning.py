@@ -32,8 +32,8 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
     "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
     "notary": (Exit.UNFIT, "needs Windows", "off-site backups", "software=WordPress (only if this runs elsewhere"),
-    "parts": (Exit.OK, "need 2 more", "PHP 8.4", "but not for a fire"),
-    "school": (Exit.UNFIT, "need 2 more", "your budget is 250 EUR"),
+    "parts": (Exit.OK, "the plan needs 4", "PHP 8.4", "but not for a fire"),
+    "school": (Exit.UNFIT, "the plan needs 3", "your budget is 250 EUR"),
     "startup": (Exit.UNFIT, "-a hosting=rented", "Elasticsearch", "data must stay in the EU"),
     "tickets": (Exit.UNFIT, "8,000 orders in 10 minutes", "waiting room"),
 }

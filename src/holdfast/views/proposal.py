@@ -75,7 +75,7 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     """Yield how many servers are missing, and what it costs to own them."""
     have, need, costs = found.answers.existing, sum(each.count for each in cluster.sizes), dict(cluster.costs)
     if have:
-        yield f"You have {counted(have, 'server')}{f', and need {need - have} more' if need > have else ''}."
+        yield f"You have {counted(have, 'server')}{f', and the plan needs {need}' if need > have else ''}."
         yield from _existing(found.answers, cluster)
         if have > need:
             yield f"The plan uses only {need}: keep the rest as spares."

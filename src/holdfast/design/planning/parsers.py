@@ -162,7 +162,7 @@ def yearly_gb(text: str) -> float:
     if not re.fullmatch(f"{NUMBER}|.*same.*", what):
         with suppress(WordError):
             return Multiple(growth(text))
-    return data_gb(what) * (YEAR_S / (period_s or YEAR_S))
+    return data_gb(what.removesuffix(" more")) * (YEAR_S / (period_s or YEAR_S))
 
 
 def downtime_s(text: str) -> float:

@@ -18,8 +18,8 @@ from holdfast.model.templates import render
 
 PRICES_FILE = "prices.yaml"
 PRICES = render(__package__, "prices.yaml.j2")
-# A table from version 0.2 lacks these, and gets the usual prices for them.
-_NEWER = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
+# A table may leave these out, and then gets the usual prices for them.
+_OPTIONAL = {"floating_address", "local_disk_gb", "own_disk_gb", "dedicated", "shared", "bucket_gb", "digitalocean"}
 _NOTATION = "write it without the dot, or with two decimals"
 Price = Annotated[float, Field(ge=0, le=1e9)]
 
@@ -74,7 +74,7 @@ def read_prices(text: str = PRICES, file: str = "prices") -> Prices:
     if malformed or root is None or not isinstance(root.value, dict):
         raise SpecError(malformed or [Located(file, 1, 1, "this file contains no prices", "remove it")])
     known = frozenset((*Prices.model_fields, *ServerClass.model_fields))
-    usual = {} if text == PRICES else read_prices().model_dump(include=_NEWER)
+    usual = {} if text == PRICES else read_prices().model_dump(include=_OPTIONAL)
     found, faults = validate(Prices, usual | yamltext.plain(root), (), lambda _: known, {})
     wrong = [*located(text, file, faults)]
     for at, line in enumerate(text.splitlines(), start=1):

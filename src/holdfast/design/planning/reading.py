@@ -32,7 +32,7 @@ _SMALL = "(very )?(tiny|small|little|low)|not much"
 # People name these with their software or their database.
 _IMPLIED = {each: each.description for each in (Extra.QUEUE, Extra.CACHE)}
 _LOSSES_S = {Loss.DAY: DAY_S, Loss.HOUR: HOUR_S, Loss.SECONDS: 1, Loss.NONE: 0}
-_AT_PEAK = r"\b(at|during|in|on) (the |our )?(peak|busiest)\b"
+_AT_PEAK = r"\b((at|during|in|on) (the |our )?(peak|busiest)\b|(?<!off.)(?<!non.)(?<!no )peak$|^peak\b)"
 _REMARK = r"\(([^()]*)\)"
 
 
