@@ -124,7 +124,7 @@ def test_apply_restarts_a_client_that_hangs(tmp_path_factory: pytest.TempPathFac
         site.holdfast("apply", "-y", timeout_s=400)
         site.inside("b", "runuser", "-u", "app", "--", "python3", "-c", UPLOAD, "b", "1")
         site.inside("a", "sh", "-c", f"systemctl kill --signal STOP {MOUNT}; sleep 2")
-        assert "a: step mount the shared folder" in site.holdfast("apply", "-y", timeout_s=400).stdout
+        assert "a: step mount the shared folder" in site.holdfast("apply", "-y", timeout_s=400).stderr
         assert site.inside("a", "ls", f"{FOLDER}/") == "b-0\n"
 
 
