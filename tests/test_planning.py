@@ -298,6 +298,13 @@ def test_existing_servers_are_judged_by_their_size(desk: Desk, size: str, words:
 
 
 @pytest.mark.slow
+def test_what_comes_on_top_of_the_price_stands_beside_it(desk: Desk) -> None:
+    printed = desk.holdfast("init", "-ahosting=Hetzner", "-aexisting=2", "-aextras=websockets")[1]
+    assert "The rent that you pay today comes on top" in printed.partition("Costs:")[0]
+    assert "Nothing is planned or priced" not in printed
+
+
+@pytest.mark.slow
 def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
     printed = desk.holdfast("init", f"-asoftware=PHP,{','.join(LAYOUTS)}", "-adatabase=PostGIS", "-adata=300GB")[1]
     options = {name: layer.options.model_dump() for name, layer in load(FILE).layers.items()}

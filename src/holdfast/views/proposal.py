@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 from functools import partial
-from math import isinf
+from math import ceil, isinf
 
 from rich.text import Text
 
@@ -76,6 +76,8 @@ def purchase(found: Proposal, cluster: Alternative) -> Iterator[str]:
     have, need, costs = found.answers.existing, sum(each.count for each in cluster.sizes), dict(cluster.costs)
     if have:
         yield f"You have {counted(have, 'server')}{f', and the plan needs {need}' if need > have else ''}."
+        running = "power" if found.answers.hosting is Hosting.OWN else "rent"
+        yield f"The {running} that you pay today comes on top of this price, and is not counted against your budget."
         yield from _existing(found.answers, cluster)
         if have > need:
             yield f"The plan uses only {need}: keep the rest as spares."
@@ -108,7 +110,7 @@ def _outgrown(answers: Answers, size: Size, disk_gb: float) -> str:
     guessed = any(key.endswith("_growth") for key, _ in assumptions(answers))
     return (
         f"Your disks of {disk_gb:,g} GB are too small {when}. With backups and room to work, a server needs "
-        f"{rounded(size.today_gb)} GB today and {size.need.disk_gb:,} GB in {months(answers.horizon_s)}"
+        f"{ceil(size.today_gb):,} GB today and {size.need.disk_gb:,} GB in {months(answers.horizon_s)}"
         f"{', at an assumed growth' if guessed else ''}. The price includes new disks of that size."
     )
 

@@ -31,6 +31,7 @@ class Extra(Choice):
     MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
     CRON = "cron", ": scheduled jobs, nightly"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
+    WEBSOCKETS = "WebSockets", "they pass the edge without any setup: WebSocket, server-sent events"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"
     NONE = "none", ": no, nothing"
 
