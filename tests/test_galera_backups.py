@@ -97,6 +97,12 @@ def test_a_restore_leaves_a_gap_until_the_next_backup() -> None:
     assert listing("b", [], "")["problem"] == "no backup yet"
 
 
+def test_a_time_without_writes_is_no_gap() -> None:
+    kept = (full(100, 5), log(5, 9, 110), full(200, 9), full(300, 9))
+    assert listing("b", kept, "")["gaps"] == []
+    assert listing("b", (*kept, full(400, 9, "two")), "")["gaps"] == [(300, 400)]
+
+
 def test_binlog_that_goes_on_behind_a_gap_is_cut() -> None:
     base = full(100, 5)
     assert not is_cut([base, log(3, 9, 110), log(9, 12, 120)], base)

@@ -14,7 +14,6 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from itertools import pairwise
 
 from holdfast.host import commands, locks, records
 from holdfast.host.errors import Failed
@@ -23,7 +22,7 @@ from holdfast.host.waiting import holds_within
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, is_backup_due, retry_at
 
 from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
-from .catalog import Entry, is_cut, reach_of, restorable_until
+from .catalog import Entry, gaps, is_cut, reach_of, restorable_until
 from .facts import DATA, SOCKET, USER, Facts, facts_for_root
 from .peers import state_of, states
 from .roles import WRITER, archivist, takes_part
@@ -233,13 +232,12 @@ def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str
     """Return what one repository has: its backups, the latest time that it can restore, and the gaps before that."""
     own = [each for each in catalog if each.repository == repository]
     fulls = sorted((each for each in own if each.full), key=lambda each: each.ended)
-    spans = [(each.ended, restorable_until(own, each)) for each in fulls]
     return {
         "place": repository,
         "problem": problem or ("" if fulls else "no backup yet"),
         "backups": fulls,
-        "newest": spans[-1][1] if spans else 0,
-        "gaps": [(end, begin) for (_, end), (begin, _) in pairwise(spans) if end < begin],
+        "newest": restorable_until(own, fulls[-1]) if fulls else 0,
+        "gaps": gaps(own, fulls),
         "is_cut": bool(fulls) and is_cut(own, fulls[-1]),
         "proven": progress().proofs.get(repository, RestoreTest()).proven,
     }

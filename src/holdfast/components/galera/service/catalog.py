@@ -8,6 +8,7 @@ history.
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 from holdfast.host.errors import Failed
@@ -111,6 +112,12 @@ def is_cut(catalog: Sequence[Entry], base: Entry) -> bool:
     """Tell whether the binlog behind a backup has a gap, and goes on after it."""
     reach = max((base.after, *(each.upto for each in binlogs_after(catalog, base, base.after))))
     return any(each.history == base.history and each.after > reach for each in catalog)
+
+
+def gaps(catalog: Sequence[Entry], fulls: Iterable[Entry]) -> list[tuple[float, float]]:
+    """Return the times between backups, oldest first, that lack their binlog. A time without writes lacks none."""
+    apart = ((one, later) for one, later in pairwise(fulls) if one.history != later.history or is_cut(catalog, one))
+    return [(until, later.ended) for one, later in apart if (until := restorable_until(catalog, one)) < later.ended]
 
 
 def without_newest_backup(catalog: Sequence[Entry], history: str) -> Sequence[Entry]:
