@@ -305,6 +305,11 @@ def test_what_comes_on_top_of_the_price_stands_beside_it(desk: Desk) -> None:
 
 
 @pytest.mark.slow
+def test_one_engine_for_all_is_not_taken_for_one_database(desk: Desk) -> None:
+    assert "a database of its own" in desk.holdfast("init", "-asoftware=Node, Go", "-adatabase=Postgres")[1]
+
+
+@pytest.mark.slow
 def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
     printed = desk.holdfast("init", f"-asoftware=PHP,{','.join(LAYOUTS)}", "-adatabase=PostGIS", "-adata=300GB")[1]
     options = {name: layer.options.model_dump() for name, layer in load(FILE).layers.items()}

@@ -199,6 +199,11 @@ def _guesses(answers: Answers, cluster: Alternative) -> Iterator[str]:
                 "Can each application run on several servers at once? The plan depends on it. If it keeps "
                 "sessions, timers or an index in its own process, change that, or do without failover."
             )
+    if apps and sum(each.count for each in answers.apps if each.database.engine) > 1:
+        yield (
+            "Do any of your applications share tables? Each gets a database of its own. Programs that share one "
+            "must be a single application with its workers, or ask each other over HTTP."
+        )
     if names := unique(each.name for each in apps if each.layout.cron):
         yield f"Cron jobs are required for {joined(names)}. Switch on `schedule` once your code is in place."
     if any("queue" in answers.caches(each) for each in apps):
