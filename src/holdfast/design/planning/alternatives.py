@@ -63,7 +63,7 @@ def cluster(answers: Answers, prices: Prices, design: Design) -> Alternative | N
     count, by_hand_s = len(main.hosts), BY_HAND_S[answers.staff]
     design = design.at(main.site.name) if main.site else design
     dead, outage_s, loses, survives = _failover(answers, design) if count > 1 else _alone(answers, bool(second))
-    sizes = sizes_of(answers, prices, _duties(main), dead)
+    sizes = sizes_of(answers, prices, _duties(main), min(dead, 1))
     standby = sizes_of(answers, prices, _duties(second[0]), 0) if second else ()
     if not sizes or (second and not standby):
         return None
@@ -100,7 +100,7 @@ def _failover(answers: Answers, design: Design) -> tuple[int, float, Loss | None
         return 0, longest_s, loses, "The death of some servers only."
     if copies < FOR_TWO or any(isinf(outage_s(*pair)) for pair in combinations(names, 2)):
         return 1, longest_s, loses, "The death of any one server, with automatic failover."
-    return 2, longest_s, loses, "The death of any two servers at once, with automatic failover."
+    return 2, longest_s, loses, "The death of any two servers, with automatic failover; it is sized for one."
 
 
 def _alone(answers: Answers, standby: bool) -> tuple[int, float, Loss | None, str]:

@@ -115,6 +115,7 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         databases=databases,
         caches=sorted({cache for each in answers.apps for cache in answers.caches(each)}),
         on=_placement(servers, bool(databases)),
+        backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
         connections=min(connections(answers), MOST_CONNECTIONS),
         memory_mb=int(cache_gb / max(1, len(databases))) * 1024,
@@ -153,6 +154,11 @@ def _placement(servers: Servers, database: bool) -> dict[str, str]:
             found[kind] += hosts
     every = [*servers.hosts, *servers.standby]
     return {kind: "" if hosts == every else f"hosts: [{', '.join(hosts)}]" for kind, hosts in found.items()}
+
+
+def _backup_hosts(names: list[str], database: bool) -> list[str]:
+    """Return the hosts that `backup: {}` chooses: naming them beside a bucket moves no repository."""
+    return sorted(names if len(names) == FOR_TWO else names[:FEWEST])[-2:] if database else sorted(names)[:2]
 
 
 def spec_of(text: str) -> Spec:

@@ -32,7 +32,7 @@ class Load:
 class Size:
     """So many servers of one size. ``role``: what they are for, "" if all servers do the same.
 
-    ``capacity_per_s``: the requests that they serve with as many servers dead as may be. ``reasons``: (what, why).
+    ``capacity_per_s``: the requests that they serve with one server dead, if one may be. ``reasons``: (what, why).
     ``need``: the least that each must have. ``today_gb``: the disk that today's data would need.
     """
 

@@ -108,8 +108,7 @@ def sizes_of(answers: Answers, prices: Prices, hosts: Sequence[Duties], dead: in
     ``dead``: how many of them may be dead in the busiest minutes.
     """
     load, today, found = load_of(answers), load_of(replace(answers, horizon_s=0)), []
-    # A figure of the user's own comes from `holdfast load`, so from a cluster.
-    needed = processors(answers, load) * (1 if "page_ms" in answers.given else CLUSTER_PRICE)
+    needed = processors(answers, load) * CLUSTER_PRICE
     serving = max(1, sum("app" in each for each in hosts) - dead)
     has_database = any("database" in each for each in hosts)
     worker_gb = max(each.software.worker_gb for each in answers.apps)
