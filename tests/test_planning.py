@@ -28,7 +28,7 @@ CUSTOMERS: dict[str, tuple[Exit, *tuple[str, ...]]] = {
     "agency": (Exit.OK, "25 WordPress", "`mutual_trust`", "Floating IP"),
     "bakery": (Exit.UNFIT, "you have nobody", "managed hosting for a shop"),
     "club": (Exit.OK, "A single server meets", "You may not need Holdfast: shared hosting"),
-    "game": (Exit.UNFIT, "next 3 months", '"at the weekend"'),
+    "game": (Exit.UNFIT, "need a specialist", '"at the weekend"'),
     "hospital": (Exit.UNFIT, "not Oracle", "Data Guard", "accept more downtime"),
     "library": (Exit.OK, "MediaWiki with MySQL, Tomcat with PostgreSQL", "Costs: off-site backups", "old disks"),
     "newspaper": (Exit.OK, "CDN", "WireGuard", "More servers can cost less"),
@@ -78,6 +78,14 @@ def test_a_customer_gets_a_sound_file_or_a_refusal(desk: Desk, customer: str) ->
     assert (code, [each for each in sentences if each not in printed]) == (expected, [])
     assert desk.holdfast("check")[0] == Exit.OK if code == Exit.OK else not FILE.exists()
     assert desk.holdfast("init")[:2] == (code, printed)
+    follow_remedies(desk, printed)
+
+
+@pytest.mark.slow
+def test_steep_growth_can_be_planned_for_a_few_months(desk: Desk) -> None:
+    play(desk, "game")
+    printed = desk.holdfast("init", "-apage_ms=24")[1]
+    assert "next 3 months" in printed
     follow_remedies(desk, printed)
 
 
@@ -324,6 +332,13 @@ def test_giving_the_assumed_processor_time_changes_nothing() -> None:
     assumed = understood({"traffic": "80 requests a second"})
     given = understood({**assumed.given, "page_ms": f"{assumed.page_ms:g}"})
     assert propose(given, PRICES, "plan", None)[0].cluster == propose(assumed, PRICES, "plan", None)[0].cluster
+
+
+@pytest.mark.slow
+def test_the_summary_says_that_failover_depends_on_dns(desk: Desk) -> None:
+    desk.holdfast("init", "-ahosting=VPS", "-aservers=3", "198.51.100.1", "198.51.100.2", "203.0.113.3")
+    desk.holdfast("describe", "design.md")
+    assert "With it, the cluster survives" in " ".join(Path("design.md").read_text().split())
 
 
 @pytest.mark.slow

@@ -43,6 +43,7 @@ _REBUILT = (
 SHARED_PROCESSORS, SHARED_GB, VPS_GB = 2, 50, 600
 # Application servers are kept this small, so that a dead one takes little away.
 APP_PROCESSORS = 16
+DNS_FAILOVER = "DNS failover"
 
 
 def sketch(answers: Answers, servers: Servers) -> Design:
@@ -183,7 +184,7 @@ def _costs(answers: Answers, prices: Prices, sizes: Sequence[Size], entries: int
     disks = new + [each for each in kept if has and has.runs(each.need) and each.need.disk_gb > has.disk_gb]
     large = prices.dedicated if hosting is Hosting.VPS else 0
     rents = (max(each.server.price, large if each.need.disk_gb > VPS_GB else 0) for each in new)
-    entry = "floating address" if hosting.provider else "DNS failover" if hosting is Hosting.VPS else "load balancer"
+    entry = "floating address" if hosting.provider else DNS_FAILOVER if hosting is Hosting.VPS else "load balancer"
     outside_gb = backups_gb(load, bool(answers.databases)) + load.bucket_gb
     per_gb = {Hosting.OWN: prices.own_disk_gb, Hosting.VPS: prices.local_disk_gb}.get(hosting, prices.disk_gb)
     items = {

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from holdfast.design.planning.alternatives import entry_s
+from holdfast.design.planning.alternatives import DNS_FAILOVER, entry_s
 from holdfast.design.planning.answers import Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Alternative, Proposal
 from holdfast.design.planning.reading import assumptions, in_words
@@ -80,7 +80,7 @@ def _scenario(proposal: Proposal) -> str:
     peaks = f", and for peaks of {answers.rush or f'{answers.peak:g} times the usual traffic'}" * (answers.peak > 1)
     return (
         f"The service runs {answers}. It handles {answers.traffic}{holds and f' and holds {holds}'}. The plan allows "
-        f"for {f'{growth} a year' if answers.growth > 1 else 'no growth'}{peaks}."
+        f"for {f'{growth} a year' if answers.growth > 1 else 'no growth in traffic'}{peaks}."
     )
 
 
@@ -90,9 +90,15 @@ def _design(subject: Subject) -> Iterator[str]:
     yield f"The cluster has {counted(len(spec.hosts), 'server')}{standby}."
     if fatal := [each for each in subject.servers if each.noticed_s == LASTING]:
         names = joined([each.failure.name for each in fatal], "or")
-        yield f"There is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
-        if subject.proposal and (cluster := subject.proposal.cluster):
-            yield f"It survives {cluster.survives[0].lower()}{cluster.survives[1:]}"
+        cluster = subject.proposal and subject.proposal.cluster
+        by_dns = cluster and cluster.outage_s < LASTING and DNS_FAILOVER in dict(cluster.costs) and spec.hosts[1:]
+        if by_dns:
+            yield "It needs a DNS service with health checks. That is in the price, but you must set it up."
+            yield "The goals count on it; the table of events shows what happens without it."
+        there, it = ("Without it there", "With it, the cluster") if by_dns else ("There", "It")
+        yield f"{there} is a single point of failure: if server {names} fails, {noticed_words(worst(fatal))}."
+        if cluster:
+            yield f"{it} survives {cluster.survives[0].lower()}{cluster.survives[1:]}"
     else:
         longest_s = worst(subject.servers).noticed_s
         within = f" within {longest_s:g} s" if longest_s else ""
