@@ -9,6 +9,7 @@ from holdfast.design.planning.software import CACHE_WORDS, EXTENSIONS, LAYOUTS, 
 from holdfast.design.planning.units import YEAR_S
 
 _IT_STAFF = "IT team, IT guy, IT staff, IT person, IT people, IT department, technician, outsourced, agency"
+_IT_STAFF += ", IT man, IT firm, MSP"
 
 
 class Business(Choice):

@@ -57,7 +57,10 @@ def assess(answers: Answers, prices: Prices, design: Design) -> Proposal:
 def _candidates(answers: Answers, prices: Prices) -> Iterator[tuple[Servers, Alternative]]:
     """Yield the clusters worth comparing, each with the smallest standby site that will do, if one is wanted."""
     counts = {1, FEWEST, FOR_TWO, answers.servers or 1}
-    if processors(answers, load_of(answers)) > APP_PROCESSORS:
+    if (needed := processors(answers, load_of(answers))) > FEWEST:
+        # A fourth server survives no more failures, but it may let all be a size smaller.
+        counts.add(FEWEST + 1)
+    if needed > APP_PROCESSORS:
         counts.add(max(FEWEST, FEWEST * bool(answers.databases) + app_servers(answers)))
     for count in sorted(counts):
         # With `never`, a site of one server could save nothing.

@@ -156,7 +156,9 @@ def savings(found: Proposal) -> Iterator[Change]:
     if found.load.uploads_gb > MUCH_DATA_GB:
         yield _BUCKET
     if found.load.data_gb + found.load.uploads_gb > DEDICATED_GB and answers.hosting is not Hosting.OWN:
-        yield Change("rent dedicated servers, whose disks cost less than a cloud's", {"hosting": "dedicated"})
+        yield Change(
+            "rent VPSes or dedicated servers, whose disks cost less than a cloud's", {"hosting": "dedicated"}
+        )
     if answers.hosting is Hosting.HYPERSCALER:
         yield Change("rent from a smaller provider", {"hosting": "rented"})
 

@@ -1,0 +1,65 @@
+"""A plan says what it rests on, and its advice holds when it is followed."""
+
+from pathlib import Path
+
+import pytest
+
+from clikit import Desk
+from holdfast.design.planning.first_file import first_file, lab_servers, spec_of
+from holdfast.design.planning.prices import read_prices
+from holdfast.design.planning.propose import propose
+from holdfast.design.planning.reading import understood
+from holdfast.model.storage import repositories
+
+PRICES = read_prices()
+
+
+@pytest.fixture
+def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
+    return Desk(tmp_path, monkeypatch, capsys)
+
+
+@pytest.mark.slow
+def test_what_comes_on_top_of_the_price_stands_beside_it(desk: Desk) -> None:
+    printed = desk.holdfast("init", "-ahosting=Hetzner", "-aexisting=2", "-aextras=websockets")[1]
+    assert "The rent that you pay today comes on top" in printed.partition("Costs:")[0]
+    assert "Nothing is planned or priced" not in printed
+
+
+@pytest.mark.slow
+def test_one_engine_for_all_is_not_taken_for_one_database(desk: Desk) -> None:
+    assert "a database of its own" in desk.holdfast("init", "-asoftware=Node, Go", "-adatabase=Postgres")[1]
+
+
+@pytest.mark.parametrize("database", ["Postgres", "none"])
+@pytest.mark.parametrize("count", [1, 3, 4, 5, 7])
+def test_the_suggested_bucket_moves_no_repository(count: int, database: str) -> None:
+    text = first_file("plan", lab_servers(count, 0), understood({"database": database, "uploads": "5 GB"}))
+    spec = spec_of(text)
+    hosts = ", ".join(each.host for each in repositories(spec, spec.layers["backup"]))
+    assert f"# backup: {{to: [{{hosts: [{hosts}]}}, {{s3" in text
+
+
+@pytest.mark.slow
+def test_giving_the_assumed_processor_time_changes_nothing() -> None:
+    assumed = understood({"traffic": "80 requests a second"})
+    given = understood({**assumed.given, "page_ms": f"{assumed.page_ms:g}"})
+    assert propose(given, PRICES, "plan", None)[0].cluster == propose(assumed, PRICES, "plan", None)[0].cluster
+
+
+@pytest.mark.slow
+def test_the_summary_says_that_failover_depends_on_dns(desk: Desk) -> None:
+    desk.holdfast("init", "-ahosting=VPS", "-aservers=3", "198.51.100.1", "198.51.100.2", "203.0.113.3")
+    desk.holdfast("describe", "design.md")
+    assert "With it, the cluster survives" in " ".join(Path("design.md").read_text().split())
+
+
+@pytest.mark.slow
+def test_four_smaller_servers_are_compared_before_a_budget_is_refused(desk: Desk) -> None:
+    given = ("-asoftware=Laravel", "-ahosting=Hetzner", "-atraffic=60 requests a second at peak", "-abudget=250")
+    assert "A cluster of 4 meets your goals" in desk.holdfast("init", *given)[1]
+
+
+@pytest.mark.slow
+def test_a_runtime_with_one_thread_must_start_several_processes(desk: Desk) -> None:
+    assert "start a process for each" in desk.holdfast("init", "-asoftware=Next.js")[1]
