@@ -56,7 +56,7 @@ def test_the_summary_says_that_failover_depends_on_dns(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_four_smaller_servers_are_compared_before_a_budget_is_refused(desk: Desk) -> None:
-    given = ("-asoftware=Laravel", "-ahosting=Hetzner", "-atraffic=60 requests a second at peak", "-abudget=250")
+    given = ("-asoftware=Laravel", "-ahosting=Hetzner", "-atraffic=70 requests a second at peak", "-abudget=250")
     assert "A cluster of 4 meets your goals" in desk.holdfast("init", *given)[1]
 
 
