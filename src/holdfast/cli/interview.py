@@ -44,12 +44,18 @@ def _answer(answers: Answers, key: str) -> Answers | None:
     """Ask until the answer is clear; None to go back."""
     while (text := _typed(f"  {key} [{in_words(answers, key)}]: ")).lower() != BACK:
         try:
-            # Other applications have other databases.
-            stale = {"database": ""} if key == "software" else {}
-            return understood({**answers.given, **stale, key: checked(key, text)}) if text else answers
+            return _changed(answers, key, checked(key, text)) if text else answers
         except WordError as error:
             complain(f"  {error}; {error.hint}".removesuffix("; ").partition(":\n")[0])
     return None
+
+
+def _changed(answers: Answers, key: str, text: str) -> Answers:
+    """Replace an answer. Other applications have other databases, so those are asked anew."""
+    given = {**answers.given, key: text}
+    if key == "software" and "database" in given and in_words(understood({key: text}), key) != in_words(answers, key):
+        say(f"  Not used any more: {given.pop('database')}")
+    return understood(given)
 
 
 def _typed(prompt: str) -> str:

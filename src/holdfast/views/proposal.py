@@ -184,6 +184,9 @@ def open_points(found: Proposal, assumed: bool = True) -> list[str]:
         "Assumed, so confirm or correct": (f"{key}: {value}" for key, value in assumptions(answers) if assumed),
     }
     lists = [f"{what}: {words}." for what, each in points.items() if (words := "; ".join(each))]
+    if found.cluster and (habits := found.load.habits):
+        key = "peak" if answers.rush else "traffic"
+        lists.append(f"The sizes rest on a guess of {joined(habits)}. To correct it, give `{key}` in requests.")
     return [*lists, *(_guesses(answers, found.cluster) if found.cluster else ())]
 
 

@@ -30,7 +30,7 @@ class Extra(Choice):
     QUEUE = "queue", "a queue for background jobs: background jobs, worker, Celery, Sidekiq"
     CACHE = "cache", CACHE_WORDS
     MAIL = "mail", "sending mail: email, e-mail, SMTP, contact form, mailing, newsletter"
-    CRON = "cron", ": scheduled jobs, nightly"
+    CRON = "cron", ": scheduled jobs, scheduler, nightly"
     STAGING = "staging", "a copy on which to try updates: test site, test copy, test system, test environment"
     WEBSOCKETS = "WebSockets", "they pass the edge without any setup: WebSocket, server-sent events"
     OTHER = "other", "a service that Holdfast does not run: Elasticsearch, OpenSearch, Solr, RabbitMQ, Kafka"

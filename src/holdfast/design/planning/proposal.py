@@ -27,6 +27,11 @@ class Load:
     bucket_gb: float
     logs_gb: int
 
+    @property
+    def habits(self) -> list[str]:
+        """The factors that guess how people behave, such as "8 requests per visit"."""
+        return [f"{it.lstrip('× ')} {what}" for it, what in self.factors if what.startswith(("requests", "visits"))]
+
 
 @dataclass(frozen=True, slots=True)
 class Size:

@@ -170,7 +170,11 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
         ("backup", "backups", backups_gb(load, has_database)),
         ("app", "releases", answers.app_count - 1),
         ("app", "a staging copy", staged * (load.data_gb + load.uploads_gb)),
-        ("logs", "logs and their archive", load.logs_gb * (2 if load.logs_gb > LEAST_LOGS_GB else 1)),
+        (
+            "logs",
+            "logs and their archive at full retention",
+            load.logs_gb * (2 if load.logs_gb > LEAST_LOGS_GB else 1),
+        ),
         ("metrics", "metrics", METRICS_GB),
     )
     return {"the system": SYSTEM_DISK_GB, **{what: size for kind, what, size in uses if kind in duties}}

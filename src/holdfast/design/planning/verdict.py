@@ -18,6 +18,7 @@ from holdfast.model.templates import render
 
 # From these sizes on, object storage and dedicated servers are much cheaper than five copies on cloud volumes.
 MUCH_DATA_GB, DEDICATED_GB = 100, 500
+MUCH_LOGS_GB = 30
 MOST_APPS, AGENCY_HOURS, RARE_PEAK = 60, 5, 10
 _DOWNTIME = "That counts one outage of the whole site a year. Holdfast never switches sites without a person."
 _ONE = Change("do without failover (a dead server then costs hours, and the latest changes)", {"servers": "1"})
@@ -161,6 +162,10 @@ def savings(found: Proposal) -> Iterator[Change]:
         )
     if answers.hosting is Hosting.HYPERSCALER:
         yield Change("rent from a smaller provider", {"hosting": "rented"})
+    if answers.hosting is Hosting.DIGITALOCEAN and found.refusals:
+        yield Change("rent from a cheaper provider", {"hosting": Hosting.HETZNER})
+    if found.load.logs_gb > MUCH_LOGS_GB and answers.logs_s > 3 * MONTH_S:
+        yield Change("keep logs for 90 days, if the law allows", {"logs": "90days"})
 
 
 def advice(answers: Answers, spec: Spec) -> tuple[str, ...]:
