@@ -79,3 +79,10 @@ def test_a_refusal_names_what_drives_the_price(desk: Desk) -> None:
     given = ("-abusiness=service", "-atraffic=2000 visits a day", "-alogs=7 years", "-ahosting=DigitalOcean")
     printed = desk.holdfast("init", *given, "-abudget=100")[1]
     assert [it for it in ("guess of 40 requests per visit", "logs=90days", "=Hetzner") if it not in printed] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("software", "size"), [("Java, static", 400), ("Java, Node", 400), ("4 WordPress", 100)])
+def test_staging_has_room_for_the_largest_application(software: str, size: int) -> None:
+    given = {"software": software, "extras": "staging", "data": "400 GB", "data_growth": "none", "uploads": "none"}
+    assert f"{size} GB for a staging copy" in str(propose(understood(given), PRICES, "plan")[0].cluster)

@@ -162,7 +162,9 @@ def _role(duties: Duties, has_database: bool) -> str:
 
 
 def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> dict[str, float]:
-    staged = (Extra.STAGING in answers.extras) / answers.app_count
+    # Any kind of application may hold nearly all of the data. Those of one kind share it evenly.
+    alike = min((each.count for each in answers.apps if each.software.sample != "static"), default=1)
+    staged, logs_copies = (Extra.STAGING in answers.extras) / alike, 2 if load.logs_gb > LEAST_LOGS_GB else 1
     uses = (
         ("database", "the database with room to work", WORKING * load.data_gb),
         ("database", "a restore test", load.data_gb),
@@ -170,11 +172,7 @@ def _disk(answers: Answers, load: Load, duties: Duties, has_database: bool) -> d
         ("backup", "backups", backups_gb(load, has_database)),
         ("app", "releases", answers.app_count - 1),
         ("app", "a staging copy", staged * (load.data_gb + load.uploads_gb)),
-        (
-            "logs",
-            "logs and their archive at full retention",
-            load.logs_gb * (2 if load.logs_gb > LEAST_LOGS_GB else 1),
-        ),
+        ("logs", "logs and their archive at full retention", load.logs_gb * logs_copies),
         ("metrics", "metrics", METRICS_GB),
     )
     return {"the system": SYSTEM_DISK_GB, **{what: size for kind, what, size in uses if kind in duties}}

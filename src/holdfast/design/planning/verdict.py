@@ -6,7 +6,7 @@ from math import ceil, isinf
 
 from holdfast.design.planning import software
 from holdfast.design.planning.alternatives import APP_PROCESSORS, least_price
-from holdfast.design.planning.answers import Answers, Business, Hosting, Staff
+from holdfast.design.planning.answers import Answers, Business, Hosting, SecondPlace, Staff
 from holdfast.design.planning.first_file import USUAL_RTO_S
 from holdfast.design.planning.prices import Prices
 from holdfast.design.planning.proposal import Alternative, Change, Proposal, Refusal
@@ -120,7 +120,8 @@ def _ways_out(key: str, found: Proposal, cluster: Alternative) -> Iterator[Chang
         case "budget":
             currency = found.prices.currency if found.prices.currency in found.prices.rates else ""
             yield Change("raise the budget", {key: f"{cluster.monthly}{currency}"})
-            yield from (*savings(found), _NO_STANDBY, _ONE)
+            has_standby = found.answers.second_place is SecondPlace.STANDBY
+            yield from (*savings(found), *([_NO_STANDBY] if has_standby else []), _ONE)
         case "loss" if cluster.loses:
             yield Change("accept the loss of the latest changes", {key: cluster.loses})
         case "loss" | "second_place":

@@ -58,8 +58,8 @@ def move_outage_words(design: Design, application: str, move: Move) -> str:
         return "Moving in takes the service offline once; a rehearsal will show for how long."
     basis = "based on the rehearsal" if all(each.rehearsal for each in parts) else "a rough estimate until rehearsed"
     long = " A database specialist can shorten that." if _too_long(move.dump) else ""
-    if not long and any(map(_too_long, parts)):
-        long = " Copying the files beforehand shortens that."
+    if any(_too_long(each) for each in parts if each is not move.dump):
+        long += " Copying the files beforehand shortens that."
     return f"Moving in takes the service offline once, for about {amount(outage_s(*parts))} ({basis}).{long}"
 
 
