@@ -29,8 +29,8 @@ def test_the_printed_factors_give_the_load(traffic: str) -> None:
 
 
 def test_more_servers_do_not_relieve_the_leader() -> None:
-    # 39 processors in all: a fifth for the leader, and the rest shared by the servers that are left.
-    answers = understood({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "100"})
+    # 39 processors with the cluster's quarter: a fifth for the leader, and the rest for the servers that are left.
+    answers = understood({"traffic": "273 rps", "peak": "1", "growth": "none", "page_ms": "80"})
     shapes = ((3, 1), (5, 1), (5, 2), (30, 1))
     found = [sizes_of(answers, PRICES, [EVERYTHING] * count, dead)[0].server.processors for count, dead in shapes]
     assert found == [32, 16, 32, 16]

@@ -51,7 +51,7 @@ def _answer(answers: Answers, key: str) -> Answers | None:
 
 
 def _changed(answers: Answers, key: str, text: str) -> Answers:
-    """Replace an answer. Other applications have other databases, so those are asked anew."""
+    """Replace an answer. Other applications have other databases, so those are asked again."""
     given = {**answers.given, key: text}
     if key == "software" and "database" in given and in_words(understood({key: text}), key) != in_words(answers, key):
         say(f"  Not used any more: {given.pop('database')}")
