@@ -19,6 +19,7 @@ from holdfast.lab.plan import LabError
 # The file has holes: it takes what the machine has written.
 SIZE_BYTES = 8 * 2**30
 IMAGE = "disk.img"
+SNAPSHOT = "snapshot.img"
 MOUNT = "disk"
 RELEASED_WITHIN_S = 10.0
 POLL_S = 0.02
@@ -125,6 +126,27 @@ def _lies_on_disk(descriptor: int, place: Path) -> bool:
     """An open file holds its file system, and that its device: the answer stays true until the file is closed."""
     number = os.fstat(descriptor).st_dev
     return place.is_relative_to(LABS) and device(place) == f"{os.major(number)}:{os.minor(number)}"
+
+
+def snapshot(place: Path) -> None:
+    """Save the disk of a machine that is off, replacing its previous snapshot. Raises LabError."""
+    _copy_image(place, IMAGE, SNAPSHOT)
+
+
+def revert(place: Path) -> None:
+    """Reset the disk of a machine that is off to its snapshot, which stays. Raises LabError."""
+    _copy_image(place, SNAPSHOT, IMAGE)
+
+
+def _copy_image(place: Path, source: str, target: str) -> None:
+    if not (place / source).exists():
+        raise LabError(f"machine {place.name} has no {source}")
+    if not holds_within(lambda: not device(place), RELEASED_WITHIN_S, POLL_S):
+        raise LabError(f"the disk of machine {place.name} is still in use")
+    # Not flushed: that would stall the disks of the other machines.
+    draft = place / f"{target}.tmp"
+    run(["cp", "--sparse=always", str(place / source), str(draft)])
+    draft.rename(place / target)
 
 
 def wait_released(lab: str) -> None:

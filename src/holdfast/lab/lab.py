@@ -26,7 +26,7 @@ from holdfast.lab import (
 )
 from holdfast.lab.computer import IMAGES, LABS, LOCKS, STATE, Say, lab_obstacle, locked, require_lab
 from holdfast.lab.plan import LabError, LabPlan, MachinePlan, MachineState, check, layout, refuse_change
-from holdfast.lab.processes import Processes, running
+from holdfast.lab.processes import Processes, directory, running
 
 __all__ = ["Lab", "LabError", "LabPlan", "MachinePlan", "MachineState", "lab_obstacle", "remove_images"]
 
@@ -103,6 +103,16 @@ class Lab:
         with self._locked():
             self._ensure_network()
             self._start_missing(machines)
+
+    def snapshot(self, name: str) -> None:
+        """Cut a machine's power, and save its disk. The machine stays off."""
+        self.power_off(name)
+        disk.snapshot(directory(self.plan.name, name))
+
+    def revert(self, name: str) -> None:
+        """Cut a machine's power, and reset its disk to the last snapshot. The machine stays off."""
+        self.power_off(name)
+        disk.revert(directory(self.plan.name, name))
 
     def shell_argv(self, name: str, command: Sequence[str] = ()) -> list[str]:
         """The command that enters a running machine as root, without SSH."""
