@@ -43,6 +43,7 @@ nav:
       - Install: how-to/install.md
       - Tutorial: tutorial.md
       - Promises and limits: limits.md
+      - Known issues: known-issues.md
       - Plan your servers: how-to/plan.md
       - Example plans: examples/plans/README.md
   - Set up:
