@@ -1,11 +1,11 @@
-"""The verb that replaces dead servers with empty ones."""
+"""The verb that replaces dead servers with empty ones, or the data of one member with a new copy."""
 
 import asyncio
 from typing import Annotated
 
 import typer
 
-from holdfast.cli.changes import apply_plan
+from holdfast.cli.changes import apply_plan, show_and_perform
 from holdfast.cli.common import (
     CLUSTER_FILE,
     FileOption,
@@ -20,7 +20,7 @@ from holdfast.cli.terminal import YesOption, confirm, say
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design
 from holdfast.model.errors import UsageError
-from holdfast.runner import gate
+from holdfast.runner import gate, rebuild
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.transition import forget_layout
@@ -36,6 +36,9 @@ def replace(
         list[str] | None,
         typer.Option("--host-key", help="Fingerprint of a new machine's SSH host key: SHA256:…; one for each host."),
     ] = None,
+    layer: Annotated[
+        str, typer.Option("--layer", help="Keep the server, and rebuild only its copy of this layer's data.")
+    ] = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
     timeout_s: TimeoutOption = gate.TIMEOUT_S,
@@ -46,11 +49,18 @@ def replace(
 
     It refuses if that would cost a quorum, or the only copy of some data. When all HOSTS are
     named, none of the old ones is left: the databases come from their backups.
+
+    With --layer, one host copies a database or the shared files again from the other hosts.
     """
     design = open_design(file)
     known = [each.name for each in design.spec.hosts]
     if unknown := [host for host in hosts if host not in known]:
         raise UsageError(f"no host {unknown[0]} in {file}; known: {', '.join(known)}")
+    if layer:
+        if len(hosts) > 1 or host_key:
+            raise UsageError("--layer rebuilds one member on its present server: name one host, and no --host-key")
+        rebuild_member(cluster_of(file, design, timeout_s), layer, hosts[0], yes)
+        return
     if set(known) == set(hosts):
         refuse_without_backups(design, cluster_of(file, design).vault)
         origin = "none of the old servers is left: the databases come from their backups"
@@ -68,6 +78,14 @@ def replace(
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
     apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command, skip_preflight=skip_preflight)
+
+
+def rebuild_member(cluster: Cluster, layer: str, host: str, yes: bool) -> None:
+    """Show how the member of a layer on a host is rebuilt, ask, and do it. Raises UsageError, RunError."""
+    member = rebuild.find_member(cluster.design, layer, host)
+    readings = asyncio.run(cluster.observe(cluster.design.of(member.component)))
+    show_and_perform(cluster, rebuild.plan_rebuild(cluster.design, member, readings), yes)
+    say(f"{member.name} is healthy. Next: holdfast status")
 
 
 def refuse_irreplaceable(design: Design, hosts: list[str], others: Cluster) -> None:

@@ -202,10 +202,11 @@ VERBS = {
     ),
     "replace": Verb(
         CHANGE,
-        "Replace a dead server with an empty one.",
+        "Replace a dead server, or rebuild one damaged member.",
         (
             "holdfast replace b",
             "holdfast replace b --host-key SHA256:… --yes",
+            "holdfast replace b --layer database    # only its copy of the database",
             "holdfast replace a b c       # all are lost: databases come from their backups",
         ),
     ),

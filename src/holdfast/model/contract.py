@@ -93,6 +93,8 @@ class Membership:
     - ``expel(context, host)``: the command by which a member makes the group forget a host; it may be repeated.
     - ``forget(context, host)``: the command that undoes what a stopped member has left in force against a host that
       is out of the cluster; it may be repeated.
+    - ``rebuild``: the command by which a member that does not lead quarantines its data and copies it from the
+      others. It may end before the copy does, if the member does not read as healthy until then. It may be repeated.
     - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
     - ``forget_sites``: the command that removes what a second site has left in its data; it may be repeated.
     """
@@ -104,6 +106,7 @@ class Membership:
     history: Callable[[Context], History | None] = lambda _context: None
     expel: HostCommand | None = None
     forget: HostCommand | None = None
+    rebuild: Callable[[Context], tuple[str, ...]] | None = None
     leaves_first: bool = False
     forget_sites: Callable[[Context], tuple[str, ...]] = lambda _context: ()
 

@@ -44,6 +44,9 @@ class Code(Enum):
 
     ENGINE_PATCH_SKIPPED = "one of Holdfast's run-time patches does not fit the installed version of an engine"
 
+    DATA_CORRUPT = "a member has found a damaged page in its copy of the data"
+    SETTINGS_DRIFT = "a database runs with a setting that was changed by hand"
+    ACCOUNTS_DRIFT = "a database has a user or a privilege that Holdfast did not create"
     EXTENSION_MISSING = "a database uses an extension whose package a host lacks, so that host cannot read all data"
     TABLE_NOT_REPLICATED = "a table has a storage engine whose rows reach neither the other servers nor the backups"
     TABLE_UNLOGGED = "a table is unlogged, so every switchover and every restore empties it"
@@ -77,11 +80,14 @@ class Code(Enum):
 # Those of data at risk. Their member serves, so they hold up no gate; but the cluster is not called healthy.
 GRAVE = frozenset(
     {
+        Code.ACCOUNTS_DRIFT,
         Code.ARCHIVING_FAILING,
         Code.BACKUP_FAILED,
         Code.BACKUP_OVERDUE,
         Code.BACKUP_TIMER_STALLED,
+        Code.DATA_CORRUPT,
         Code.RESTORE_TEST_FAILED,
+        Code.SETTINGS_DRIFT,
         Code.TABLE_NOT_REPLICATED,
     }
 )

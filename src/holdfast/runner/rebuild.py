@@ -1,0 +1,86 @@
+"""Rebuilding one member from the others, for every engine that replicates its data."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from holdfast.design.design import Design
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.errors import UsageError
+from holdfast.model.member import Member
+from holdfast.model.probes import Reading, State
+from holdfast.model.task import Task
+from holdfast.model.warnings import Code
+from holdfast.runner.errors import RunError
+from holdfast.runner.gate import leads, refuse_doubt
+from holdfast.runner.operation import Operation
+
+
+def find_member(design: Design, layer: str, host: str) -> Member:
+    """Return the member of a layer on a host. Raises UsageError if there is none that can be rebuilt."""
+    layers = [name for name in design.spec.layers if design.components[design.serving(name)].membership.rebuild]
+    if layer not in layers:
+        raise UsageError(
+            f"layer {layer} has no members that can be rebuilt; these have: {', '.join(layers) or 'none'}"
+        )
+    members = {member.host: member for member in members_with_data(design, design.serving(layer))}
+    if host not in members:
+        raise UsageError(f"layer {layer} keeps no data on {host}; it does on {', '.join(members)}")
+    return members[host]
+
+
+def members_with_data(design: Design, component: str) -> list[Member]:
+    """Return the members of a component that keep a copy of its data, unlike an arbitrator or a client."""
+    data_folders = design.components[component].membership.data
+    return [member for member in design.of(component) if data_folders(design.contexts[member])]
+
+
+def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:
+    """Return the steps that replace a member's data with a copy from the others. A leader switches over first.
+
+    ``readings``: those of all members of its component. Raises RunError if no other member has a sound copy, and
+    UnreachableError if the leader is unknown.
+    """
+    engine, context = design.components[member.component], design.contexts[member]
+    assert engine.membership.rebuild is not None
+    site = design.at(context.host.site)
+    others = {other: readings[other] for other in site.of(member.component) if other != member}
+    refuse_doubt({member: readings[member], **others}, engine.leading.roles)
+
+    donors = [other for other in members_with_data(site, member.component) if other != member]
+    if not any(_is_sound(readings[donor]) for donor in donors):
+        raise _refusal(member, "no other member has a healthy copy of the data")
+    for donor in donors:
+        # Some engines can copy only from their leader.
+        if leads(design, donor, readings) and Code.DATA_CORRUPT in readings[donor].warnings:
+            raise _refusal(member, f"the leader {donor.name} is corrupt, and must be rebuilt first")
+    steps = []
+    if leads(design, member, readings) and engine.leading.switchover:
+        steps.append(engine.leading.switchover(context, ""))
+    elif reason := engine.leading.irreplaceable(others):
+        raise _refusal(member, reason)
+
+    copy = Task(
+        member,
+        engine.membership.rebuild(context),
+        what=f"rebuild {member.name} from the other members",
+        why="its present data is moved to a quarantine on that host, if the disk can hold both copies",
+        interrupts="nothing, but there is one copy fewer until it is done",
+        pending=lambda current: [] if _is_sound(current[member]) else [member],
+        timeout_s=DATA_TIMEOUT_S,
+        forced=True,
+    )
+    if readings[member].lasting and Code.DATA_CORRUPT not in readings[member].warnings:
+        why = "it is receiving data already; run the command again afterwards if it needs a new copy"
+        copy = replace(copy, argv=("true",), what=f"wait for {member.name}", why=why)
+    return Operation(f"replace {member.host} --layer {context.layer.name}", (*steps, copy))
+
+
+def _is_sound(reading: Reading) -> bool:
+    return reading.state is State.OK and Code.DATA_CORRUPT not in reading.warnings
+
+
+def _refusal(member: Member, reason: str) -> RunError:
+    return RunError(
+        f"{member.name} cannot be rebuilt now: {reason}. Nothing was changed.\n"
+        "Repair the other members first (see holdfast status), or use holdfast restore"
+    )
