@@ -9,6 +9,7 @@ import pytest
 
 from holdfast.components.base.service import put_aside
 from holdfast.components.restic.service import progress, repair
+from holdfast.host import crashes
 from holdfast.host import ledger as ledgers
 from holdfast.model.probes import Output, read_aside
 
@@ -37,10 +38,10 @@ def test_what_an_engine_cannot_open_is_put_aside(
     test.write_text(f"#!/bin/sh\ncase $1 in *{OTHER}) exit 1 ;; esac\n")
     test.chmod(0o755)
     words = ["Starting TSDB ...", f'err="{FAILED}: {said}"'.replace("{BLOCK}", BLOCK)]
-    monkeypatch.setattr(put_aside, "last_words", lambda _unit: words)
+    monkeypatch.setattr(crashes, "read_fatal_output", lambda _unit: words)
     monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir(exist_ok=True))
     put_aside.main("x.service", "x", str(folder), FAILED, str(test), "wal", "chunks_head")
-    there = [each.name.partition(".")[0] for each in tmp_path.glob("metrics2.damaged/*")]
+    there = [path.name for path in tmp_path.glob("metrics2.damaged/*/*")]
     assert there == aside
     assert not [name for name in aside if (folder / name).exists()]
 
@@ -49,7 +50,7 @@ def test_when_all_blocks_are_well_the_newest_figures_are_put_aside(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "metrics2/wal").mkdir(parents=True)
-    monkeypatch.setattr(put_aside, "last_words", lambda _unit: [f"{FAILED}: segments are not sequential"])
+    monkeypatch.setattr(crashes, "read_fatal_output", lambda _unit: [f"{FAILED}: segments are not sequential"])
     monkeypatch.setattr(put_aside, "become", lambda _user, path: path.mkdir())
     put_aside.main("x.service", "x", str(tmp_path / "metrics2"), FAILED, "", "wal", "chunks_head")
     assert not list((tmp_path / "metrics2").iterdir())

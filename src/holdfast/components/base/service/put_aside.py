@@ -1,38 +1,24 @@
 #!/usr/bin/python3 -Es
 """put-aside UNIT USER FOLDER SAID TEST NAME…: run before an engine starts that is worth more than all of its data.
 
-When it ended the last time with words that match SAID, what they name in FOLDER goes to FOLDER.damaged. When they
-name nothing there, all does for which the program TEST fails (it gets the path; "": there is none). When that is
-nothing, NAME… do. So each start finds less that is damaged, until one succeeds.
+If its previous run exited with an error, and its last output matches the pattern SAID, the entries of FOLDER that the
+output names go to the quarantine FOLDER.damaged. If it names none, those go for which the program TEST fails (it gets
+the path; "": there is no test). If none fails, NAME… go. So each start finds less damage, until one succeeds.
 """
 
-import json
 import os
 import pwd
 import re
 import shutil
 import sys
-import time
 from pathlib import Path
 
-from holdfast.host import commands
+from holdfast.host import commands, crashes, quarantine
 
 # Data are well, and may not be read or written now.
 NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
-LINES = 300
 # A test reads the data, however much that is.
-JOURNAL_TIMEOUT_S, TEST_TIMEOUT_S = 120.0, 86400.0
-
-
-def last_words(unit: str) -> list[str]:
-    """Return what the unit's own programs wrote the last time that it ran."""
-    argv = ["journalctl", f"--unit={unit}", "--output=json", "--quiet", f"--lines={LINES}"]
-    journal = commands.run(argv, JOURNAL_TIMEOUT_S).stdout
-    runs = [
-        (each.get("_SYSTEMD_INVOCATION_ID"), each.get("MESSAGE")) for each in map(json.loads, journal.splitlines())
-    ]
-    own = [(run, text) for run, text in runs if run and run != os.environ.get("INVOCATION_ID")]
-    return [str(text) for run, text in own if run == own[-1][0]]
+TEST_TIMEOUT_S = 86400.0
 
 
 def complaints(words: list[str], said: str) -> list[str]:
@@ -65,19 +51,21 @@ def become(user: str, aside: Path) -> None:
 def main(unit: str, user: str, path: str, said: str, test: str, *names: str) -> None:
     """Put aside what is damaged, if anything is."""
     folder, aside = Path(path), Path(f"{path}.damaged")
-    words = complaints(last_words(unit), said)
+    words = complaints(crashes.read_fatal_output(unit), said)
     if not words or not folder.is_dir():
         return
     become(user, aside)
     there = sorted(each.name for each in folder.iterdir())
     damaged = named(words, there) or [each for each in there if test and fails(test, folder / each)]
-    for name in damaged or [each for each in names if each in there]:
-        for old in aside.glob(f"{name}.*"):
-            # One of each is enough to look into, and an engine that damages its data each time fills no disk.
-            shutil.rmtree(old) if old.is_dir() else old.unlink()
+    damaged = damaged or [name for name in names if name in there]
+    if not damaged:
+        return
+    entry = quarantine.add_entry(aside)
+    for name in damaged:
         # It may be a mount of its own.
-        shutil.move(folder / name, aside / f"{name}.{time.time_ns()}")
-        print(f"{folder / name} is damaged: it was put aside in {aside}")
+        shutil.move(folder / name, entry / name)
+        print(f"{folder / name} is damaged: it was put aside in {entry}")
+    quarantine.trim(aside)
 
 
 if __name__ == "__main__":

@@ -5,28 +5,23 @@ A member that has data just starts. One without data asks the others (CLIENT_URL
 has run before, it lost its disk and with it what it voted for, so its old entry is removed and it joins as a new
 member; when they form a cluster without it, it joins. When nobody has a quorum yet, this is the first start of all.
 
-A member that has just ended because its data are damaged puts them aside, as DATA.damaged, and joins like one
-without; but only while the others have a quorum, so that never all of them do.
+A member that has just exited with an error because its store is damaged, or older than the others know it, moves the
+store to its quarantine and joins like one without. That needs a quorum of the others, so never all members do it.
 """
 
 import re
-import shutil
 import sys
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.host import commands, files, peers
+from holdfast.host import crashes, peers, quarantine
 from holdfast.host.dcs import ask_once
 from holdfast.host.waiting import retried
 
 TLS = "/etc/etcd/tls"
 ENVIRONMENT = Path("/run/etcd/environment")
-JOURNAL = ("journalctl", "--unit=etcd.service", "--output=cat", "--quiet", "--no-pager")
-# It has just ended: its last words are not older, nor than its data.
-JUST_S = 20.0
-REQUEST_TIMEOUT_S, JOURNAL_TIMEOUT_S = 3.0, 120.0
+REQUEST_TIMEOUT_S = 3.0
 # The engine adds nobody until all members have been connected for 5 s, and another one may just have joined.
 ADD_TIMEOUT_S = 15.0
 # What a member says that is not there, or not well.
@@ -92,17 +87,14 @@ def has_wal(data: Path) -> bool:
 
 
 def put_aside(cluster: Cluster, data: Path) -> None:
-    """Make a member with damaged data one without, if others have a quorum. The last damaged data are kept."""
-    since = max(time.time() - JUST_S, (data / "member").stat().st_ctime)
-    journal = commands.run((*JOURNAL, f"--since=@{since:.0f}"), JOURNAL_TIMEOUT_S).stdout
+    """Make a member with damaged data one without, if others have a quorum. Raises NoSpaceError."""
+    journal = "\n".join(crashes.read_fatal_output("etcd.service", (data / "member").stat().st_ctime))
     if has_wal(data) and not is_damaged(journal):
         return
     if cluster.members() is None:
         print(f"{data} is damaged; kept in use, as the other members have no quorum")
         return
-    kept = data.with_name(f"{data.name}.damaged")
-    shutil.rmtree(kept, ignore_errors=True)
-    files.move(data, kept)
+    kept = quarantine.keep(data, quarantine.beside(data))
     print(f"{data} is damaged: put aside as {kept}")
 
 
@@ -145,5 +137,5 @@ def main(folder: str, name: str, peer_url: str, *client_urls: str) -> None:
 if __name__ == "__main__":
     try:
         main(*sys.argv[1:])
-    except TROUBLE as error:
+    except (*TROUBLE, quarantine.NoSpaceError) as error:
         sys.exit(f"{type(error).__name__}: {error}")

@@ -1,0 +1,43 @@
+"""Whether an engine gave up by itself, as evidence for a repair.
+
+Engines repeat their clients' text in their logs, so a log line proves nothing. An exit status does: systemd records
+it, and journald takes the sender of a record (``_PID``) from the kernel. The output only narrows down the cause.
+"""
+
+import json
+import os
+from typing import Any
+
+from holdfast.host import commands
+
+# Output from before that has nothing to do with the exit.
+LAST_OUTPUT_S = 5
+JOURNAL_TIMEOUT_S = 120.0
+MAX_RECORDS = 1000
+
+
+def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
+    """Return the last lines of a unit's previous run, if its main process exited with an error.
+
+    Returns no lines if it was stopped or killed, ended before this boot or before the Unix time ``since_s``, or if
+    the journal cannot tell. To be called from the unit's ExecStartPre. Raises TimedOut.
+    """
+    current_run = os.environ.get("INVOCATION_ID")
+    events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")
+    events = [event for event in events if event.get("INVOCATION_ID") not in (None, current_run)]
+    for event in events:
+        if event["INVOCATION_ID"] == events[-1]["INVOCATION_ID"] and _is_error_exit(event):
+            exited_s = int(event["__REALTIME_TIMESTAMP"]) / 1e6
+            output = _read_journal(exited_s - LAST_OUTPUT_S, f"_SYSTEMD_INVOCATION_ID={event['INVOCATION_ID']}")
+            return [str(record.get("MESSAGE")) for record in output]
+    return []
+
+
+def _is_error_exit(event: dict[str, Any]) -> bool:
+    return event.get("COMMAND") == "ExecStart" and event.get("EXIT_CODE") == "exited" and event["EXIT_STATUS"] != "0"
+
+
+def _read_journal(since_s: float, *matches: str) -> list[dict[str, Any]]:
+    argv = ("journalctl", "--boot", "--quiet", "--all", "--output=json", f"--lines={MAX_RECORDS}", *matches)
+    records = map(json.loads, commands.run(argv, JOURNAL_TIMEOUT_S).stdout.splitlines())
+    return [record for record in records if int(record["__REALTIME_TIMESTAMP"]) >= since_s * 1e6]
