@@ -16,6 +16,7 @@ from holdfast.components.valkey.service.cache import Cache, Facts
 from holdfast.components.valkey.spec import min_replicas, quorum, sentinel_hosts
 from holdfast.design.design import make_design
 from holdfast.design.parse import parse
+from holdfast.host.errors import Failed
 from holdfast.model.member import Member
 from holdfast.model.parts import File
 from holdfast.model.probes import Reading, State
@@ -216,6 +217,9 @@ class Tool(Cache):
         (folder / "base.conf").write_text("port 0\n")
         super().__init__(replace(FACTS, state=str(folder), sentinel_settings=str(folder / "base.conf")))
         self.folder = folder
+        self.manifest = folder / "appendonlydir/appendonly.aof.manifest"
+        self.manifest.parent.mkdir(exist_ok=True)
+        self.manifest.touch()
         self.sentinels: dict[str, dict[str, str]] = {}
         self.servers: dict[str, dict[str, str]] = {}
 
@@ -294,6 +298,33 @@ def test_a_primary_that_nobody_can_replace_leads_again(tool: Tool, monkeypatch: 
 def test_a_server_that_is_no_longer_of_the_cluster_is_not_followed(tool: Tool) -> None:
     tool.tell("10.5.0.2", "10.9.9.9", 9)
     assert tool.follows() == ""
+
+
+EMPTY_REPLICA = {"role": "slave", "loading": "0"}
+
+
+@pytest.mark.parametrize(
+    "others", [(EMPTY_REPLICA, EMPTY_REPLICA | {"db3": "keys=1"}), (EMPTY_REPLICA, {"loading": "1"}), ({}, {})]
+)
+def test_an_empty_server_does_not_lead_while_another_may_have_data(
+    tool: Tool, monkeypatch: pytest.MonkeyPatch, others: tuple[dict[str, str], ...]
+) -> None:
+    monkeypatch.setattr(server, "PEERS_TIMEOUT_S", 0.1)
+    tool.manifest.unlink()
+    tool.servers = dict(zip(FACTS.data[1:], others, strict=True))
+    with pytest.raises(Failed, match="this server is empty"):
+        tool.follows()
+    tool.servers = {"10.5.0.2": EMPTY_REPLICA}
+    assert tool.follows() == ""
+
+
+def test_an_empty_replica_stays_unfit_for_promotion_over_a_restart(tool: Tool) -> None:
+    tool.tell("10.5.0.2", "10.5.0.3", 5)
+    tool.manifest.unlink()
+    tool.follows()
+    tool.manifest.touch()
+    tool.follows()
+    assert "replica-priority 0" in tool.server_file.read_text()
 
 
 def test_a_sentinel_keeps_its_whole_view(tool: Tool) -> None:

@@ -156,6 +156,7 @@ def _server(context: Context) -> tuple[Part, ...]:
         *_certificate(context, f"{folder}/tls", unit),
         _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
+        File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
         Unit(unit),
     )

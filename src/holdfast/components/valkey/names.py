@@ -37,6 +37,11 @@ class Names:
         """What each start of the sentinel makes its own file from."""
         return f"{self.folder}/sentinel.base.conf"
 
+    @property
+    def first_copy(self) -> str:
+        """The unit that waits until an empty replica has the data."""
+        return f"first-copy-{self.group}.service"
+
     def script(self, name: str) -> str:
         """Return the path of one of its scripts."""
         return f"{self.library}/cache-{name}"

@@ -61,6 +61,8 @@ def _read_replica(facts: dict[str, str]) -> Reading:
     if facts.get("master_link_status") != "up":
         silent_s = facts.get("master_link_down_since_seconds", "?")
         return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {silent_s} s", kept)
+    if facts.get("slave_priority") == "0":
+        return Reading(State.STARTING, REPLICA, "it cannot be promoted until it has saved its first copy", kept)
     return Reading(State.OK, REPLICA, facts=kept)
 
 

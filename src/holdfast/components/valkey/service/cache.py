@@ -62,6 +62,12 @@ class Cache:
         state = Path(facts.state)
         # What each start of the engines begins with.
         self.server_file, self.sentinel_file = state / "valkey.conf", state / "sentinel.conf"
+        # Exists from the start of an empty replica until it has saved its first copy.
+        self.no_copy_file = state / "no-copy"
+
+    def has_copy(self) -> bool:
+        """Return whether this host's disk has the cache's data, as of some moment."""
+        return any(Path(self.facts.state).glob("appendonlydir/*.manifest")) and not self.no_copy_file.exists()
 
     def ask(
         self,
@@ -87,9 +93,9 @@ class Cache:
         return answer
 
     def info(self, address: str) -> dict[str, str]:
-        """Return INFO replication of a server as a dictionary; an empty one when it does not answer."""
+        """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
-            text = self.ask(address, self.facts.port, "probe", "INFO", "replication")
+            text = self.ask(address, self.facts.port, "probe", "INFO", "replication", "persistence", "keyspace")
         except Failed:
             return {}
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)

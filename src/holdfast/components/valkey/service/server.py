@@ -1,12 +1,16 @@
-"""This host's server: cache-tool server FACTS start|reload
+"""This host's server: cache-tool server FACTS start|await-copy|reload
 
-start   before it starts: write its start file, which says whom it follows
-reload  let it read its certificates and passwords again
+start       before it starts: write its start file, which says whom it follows
+await-copy  let the sentinels promote a replica that started empty, once it has the data
+reload      let it read its certificates and passwords again
+
+Replicas take over whatever their primary has, even nothing. So a server without a copy must not become the primary.
 """
 
 import sys
 
-from holdfast.host import commands
+from holdfast.host import commands, files
+from holdfast.host.errors import Failed
 from holdfast.host.waiting import polls
 
 from .cache import USER, Cache, carry_out, everywhere
@@ -20,24 +24,62 @@ UNREADABLE = (
 ELECTION_TIMEOUT_S = 4.0
 # It may have to copy all data to another disk.
 PUT_ASIDE_TIMEOUT_S = 86400.0
+# How long an empty server waits for all others, and one run of await-copy for the data.
+PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
 
 
 def start(cache: Cache) -> None:
-    """Write the server's start file."""
+    """Write the server's start file. Raises Failed if it must not start yet; systemd then tries again."""
     facts = cache.facts
     found, why = cache.find_primary()
     primary = found.primary
     if primary == facts.own:
         primary, why = own_turn_or_successor(cache, why)
-    lines = [f"include {facts.folder}/holdfast.conf"]
-    if primary != facts.own:
-        lines.append(f"replicaof {primary} {facts.port}")
-    cache.put(cache.server_file, "\n".join(lines) + "\n")
+    if primary == facts.own and not cache.has_copy():
+        require_empty_peers(cache)
+        files.remove(cache.no_copy_file)
     if primary != facts.own or facts.data == [facts.own]:
         # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
         argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
         commands.run(argv, PUT_ASIDE_TIMEOUT_S, stdout=None, stderr=None)
+    lines = [f"include {facts.folder}/holdfast.conf"]
+    if primary != facts.own:
+        lines.append(f"replicaof {primary} {facts.port}")
+        if not cache.has_copy():
+            cache.put(cache.no_copy_file, "")
+            lines.append("replica-priority 0")
+    cache.put(cache.server_file, "\n".join(lines) + "\n")
     print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({why})")
+
+
+def require_empty_peers(cache: Cache) -> None:
+    """Raise Failed unless an empty server may lead: no other one has data, and with it they are a majority."""
+    others = [address for address in cache.facts.data if address != cache.facts.own]
+    silent = others
+    for _ in polls(PEERS_TIMEOUT_S, interval_s=0.2):
+        answers = dict(zip(others, everywhere(cache.info, others), strict=True))
+        for address, fields in answers.items():
+            has_keys = fields.get("loading") == "1" or any(name.startswith("db") for name in fields)
+            if has_keys or fields.get("role") == "master":
+                raise Failed(f"this server is empty and {address} is not: waiting for the sentinels to fail over")
+        silent = [address for address in others if not answers[address]]
+        if not silent:
+            return
+    if 2 * len(silent) >= len(cache.facts.data):
+        raise Failed(f"this server is empty, and {', '.join(silent)} may have the data: start the cache there")
+
+
+def await_copy(cache: Cache) -> None:
+    """Wait until this replica has saved the primary's data, then allow its promotion. Raises Failed."""
+    own, port = cache.facts.own, cache.facts.port
+    for _ in polls(COPY_TIMEOUT_S, interval_s=0.3):
+        fields = cache.info(own)
+        is_current = fields.get("master_link_status") == "up" or fields.get("role") == "master"
+        if is_current and fields["aof_rewrite_in_progress"] == fields["aof_rewrite_scheduled"] == "0":
+            cache.ask(own, port, "operator", "CONFIG", "SET", "replica-priority", "100", timeout_s=5)
+            files.remove(cache.no_copy_file)
+            return
+    raise Failed("this replica has no copy yet")
 
 
 def own_turn_or_successor(cache: Cache, why: str) -> tuple[str, str]:
@@ -62,12 +104,12 @@ def is_being_replaced(cache: Cache) -> bool:
 def reload(cache: Cache) -> None:
     """Setting a file name, even the same one, makes the server read the file again. Raises Failed."""
     own, port, tls = cache.facts.own, cache.facts.port, f"{cache.facts.folder}/tls"
-    files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
-    names = [word for option, name in files.items() for word in (option, f"{tls}/{name}")]
+    tls_files = {"tls-cert-file": "host.crt", "tls-key-file": "host.key", "tls-ca-cert-file": "ca.crt"}
+    names = [word for option, name in tls_files.items() for word in (option, f"{tls}/{name}")]
     # It still shows its old certificate, which may have expired; that nobody else answers here is sure enough.
     cache.ask(own, port, "operator", "CONFIG", "SET", *names, timeout_s=5, options=["--insecure"])
     cache.ask(own, port, "operator", "ACL", "LOAD", timeout_s=5)
 
 
 if __name__ == "__main__":
-    carry_out({"start": start, "reload": reload}[sys.argv[2]], sys.argv[1])
+    carry_out({"start": start, "await-copy": await_copy, "reload": reload}[sys.argv[2]], sys.argv[1])
