@@ -42,6 +42,12 @@ class FakeHypervisor:
     def power_off(self, *hosts: str) -> Injection:
         return paper("power-off", *hosts)
 
+    def snapshot(self, host: str) -> Injection:
+        return paper("snapshot", host)
+
+    def revert(self, host: str) -> Injection:
+        return paper("revert", host)
+
     def freeze(self, host: str) -> Injection:
         return paper("freeze", host)
 

@@ -127,6 +127,7 @@ class _Drill:
             clock=self.clock,
             shop_only=self.shop_only,
             ledgers_only=scenario.loses_site,
+            changes_files=scenario.changes_files,
         )
 
     def _is_good(self, status: Status, since_s: float) -> bool:
@@ -204,7 +205,7 @@ class _Drill:
             begun_s = self.clock()
         await self._until(begun_s + planned.at_s)
         if not self.stop.is_set():
-            now = self.monitor.status if planned.at_s > 0 else status
+            now = self.monitor.status if planned.at_s > 0 and not self.scenario.same_hosts else status
             self.faults.append(await self._injected(number, planned, now))
 
     async def _injected(self, number: int, planned: PlannedFault, status: Status | None) -> InjectedFault:

@@ -7,6 +7,7 @@ from typing import TypeVar
 from holdfast.design.design import Design
 from holdfast.drills.check.bank import check_bank
 from holdfast.drills.check.cache import check_cache
+from holdfast.drills.check.files import check_files
 from holdfast.drills.check.ledger import check_ledger
 from holdfast.drills.check.lost_tail import lost_tail, recovery_point_s, without_tail
 from holdfast.drills.check.register import check_register
@@ -101,6 +102,7 @@ def all_checks(drill: DrillRun) -> tuple[CheckResult, ...]:
         *_checked("registers", loads.registers.history if loads.registers else None, check_register),
         *_checked("bank", loads.bank.history if loads.bank else None, check_bank),
         *_checked("cache", loads.cache.history(CACHE_BOUND_S, failures_s) if loads.cache else None, check_cache),
+        *_checked("files", loads.files.history if loads.files else None, check_files),
     )
     unread = tuple(
         CheckResult(f"read back {member}", Verdict.UNKNOWN, f"{member} could not be read back: {why}")

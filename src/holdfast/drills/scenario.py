@@ -41,6 +41,8 @@ class Scenario:
     ``pause_s``: of maintenance alone, the longest pause that clients may feel, where it is shorter than the promised
     time to recover; and then no request at the edge may fail. 0: as promised for faults.
     ``both_sites``: it needs two sites, and has clients at both. Words for hosts always mean the site in charge.
+    ``same_hosts``: words for hosts keep the meaning that they had at the beginning, even if roles move.
+    ``changes_files``: a client also changes and reads files in the shared folder, if there is one.
     """
 
     name: str
@@ -55,6 +57,8 @@ class Scenario:
     stays: bool = False
     pause_s: float = 0.0
     both_sites: bool = False
+    same_hosts: bool = False
+    changes_files: bool = False
 
     @property
     def loses_site(self) -> bool:

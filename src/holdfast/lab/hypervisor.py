@@ -1,6 +1,7 @@
 """Faults from under the machines of a lab: power, cables, frames, disks, memory. Commands for this computer."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from holdfast.lab import disk, freezer, memory, partitions, slow_disk, slow_link
 from holdfast.lab.computer import attempt, lab_obstacle, module_argv
@@ -35,6 +36,14 @@ class LabHypervisor:
         shown = Evidence(module_argv("power", "show", name, *hosts), _said("off", f"{who} no process and no cable"))
         heal = module_argv("power_on", plan_text(self.plan), *hosts)
         return _injection(module_argv("power", "off", name, *hosts), heal, shown)
+
+    def snapshot(self, host: str) -> Injection:
+        """Cut a machine's power, and save its disk; healing starts it again."""
+        return replace(self.power_off(host), inject=(module_argv("power", "snapshot", self.plan.name, host),))
+
+    def revert(self, host: str) -> Injection:
+        """Cut a machine's power, and reset its disk to the last snapshot; healing starts it again."""
+        return replace(self.power_off(host), inject=(module_argv("power", "revert", self.plan.name, host),))
 
     def freeze(self, host: str) -> Injection:
         """Stop a machine as if its virtual machine were paused; healing lets it go on.
@@ -140,7 +149,7 @@ def _lacks(plan: LabPlan, capability: str) -> str:
         return _lacks_nft(plan)
     if capability == "delay":
         return slow_link.obstacle()
-    if capability == "full_disk":
+    if capability in ("full_disk", "snapshot"):
         return _lacks_disks(plan)
     if capability == "slow_disk":
         return _lacks_disks(plan) or slow_disk.obstacle()

@@ -1,7 +1,7 @@
 """The power switch of machines as a command of its own, for faults: `python -m holdfast.lab.power VERB LAB HOST...`.
 
-``off``, or ``show``, which prints ``off`` when all of them are, else ``on``. Loads little: the moment of the cut must
-not be blurred.
+``off``; ``snapshot`` and ``revert``, which also save or reset the disks; or ``show``, which prints ``off`` when all
+of them are, else ``on``. Loads little: the moment of the cut must not be blurred.
 """
 
 import os
@@ -67,8 +67,13 @@ def _kill(pid: int) -> None:
 def main(arguments: Sequence[str]) -> str:
     """Move the power or look at it; return what there is to say. Raises LabError."""
     verb, lab, *hosts = arguments
-    if verb == "off":
+    if verb in ("off", "snapshot", "revert"):
         cut(lab, hosts)
+    for host in hosts:
+        if verb == "snapshot":
+            disk.snapshot(directory(lab, host))
+        elif verb == "revert":
+            disk.revert(directory(lab, host))
     return "on" if running(lab).keys() & hosts else "off"
 
 

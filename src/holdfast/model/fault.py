@@ -58,8 +58,8 @@ class Targets:
 class Hypervisor(Protocol):
     """The computer that runs the machines, where it is ours. Methods return injections; none does anything yet.
 
-    ``lacks(capability)``: why ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk``, ``full_disk``
-    or ``memory`` cannot be used here, "" when it can.
+    ``lacks(capability)``: why ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk``, ``full_disk``,
+    ``snapshot`` or ``memory`` cannot be used here, "" when it can.
     """
 
     def lacks(self, capability: str) -> str:
@@ -67,6 +67,12 @@ class Hypervisor(Protocol):
 
     def power_off(self, *hosts: str) -> Injection:
         """Cut the power of hosts at the same moment: they lose what they have not flushed. Healing gives it back."""
+
+    def snapshot(self, host: str) -> Injection:
+        """Cut a host's power, and save its disk. Healing gives the power back."""
+
+    def revert(self, host: str) -> Injection:
+        """Cut a host's power, and reset its disk to the last snapshot. Healing gives the power back."""
 
     def freeze(self, host: str) -> Injection:
         """Stop all of a machine at once, as a paused virtual machine; its clock goes on."""

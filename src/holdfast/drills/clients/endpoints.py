@@ -12,6 +12,7 @@ from holdfast.design.design import Design
 from holdfast.drills.faults.targets import is_further
 from holdfast.model.component import Binding, bound
 from holdfast.model.domains import visited
+from holdfast.model.probes import Output
 from holdfast.model.spec import Spec
 from holdfast.model.sql import SqlDialect, SqlTerms
 from holdfast.model.terms import CacheTerms, HttpTerms, LocalCacheTerms, LocalSqlTerms, Terms
@@ -172,6 +173,15 @@ class Tunnels:
             # It was good once, and has died with the host or its cable: make another, once.
             await self._forget(host, wire)
             return await (await self._wire(host)).forward(port, address)
+
+    async def run(self, host: str, argv: tuple[str, ...]) -> Output:
+        """Run a command on a host. Raises WireError; if the connection is lost, the next call opens a new one."""
+        wire = await self._wire(host)
+        try:
+            return await wire.run(argv)
+        finally:
+            if wire.is_lost():
+                await self._forget(host, wire)
 
     async def _wire(self, host: str) -> Wire:
         opening = self._wires.get(host)

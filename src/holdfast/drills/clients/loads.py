@@ -14,12 +14,16 @@ from holdfast.drills.clients.base import Clock, CustomerPace, Load, LoadError, L
 from holdfast.drills.clients.cache import CacheConnector, CacheLoad
 from holdfast.drills.clients.customers import CustomerLoad
 from holdfast.drills.clients.endpoints import Application, Tunnels, cache_endpoints, sql_endpoints
+from holdfast.drills.clients.files import FileLoad
 from holdfast.drills.clients.ledger import Ledger
 from holdfast.drills.clients.register import Registers
 from holdfast.drills.clients.sql import SqlConnector, set_up, tear_down
+from holdfast.drills.faults.targets import offering
 from holdfast.drills.history import History, of_application
 from holdfast.drills.record import PathNumbers
 from holdfast.drills.statistics import path_numbers
+from holdfast.model.folders import mounted
+from holdfast.model.terms import SharedFolderTerms
 from holdfast.runner.fleet import Connect
 from holdfast.wire.http import Doors
 
@@ -43,6 +47,7 @@ class Loads:
         *,
         shop_only: bool = False,
         ledgers_only: bool = False,
+        changes_files: bool = False,
     ) -> None:
         """Make the loads that fit a design.
 
@@ -50,7 +55,7 @@ class Loads:
         ``applications``: those that customers visit. ``ca``: the file with the CA's certificate. ``run``: a short
         name of this drill, of letters, digits and ``-``. ``shop_only``: only customers come, nobody speaks SQL or to
         the cache. ``ledgers_only``: no registers and no bank, whose rules allow no loss at all.
-        Raises ValueError for a name that is not so.
+        ``changes_files``: the shared folder has a client, too. Raises ValueError for a name that is not so.
         """
         if not re.fullmatch(r"[A-Za-z0-9-]{1,40}", run):
             raise ValueError(f"{run!r} cannot name a run: it becomes part of keys; use letters, digits and -")
@@ -73,6 +78,7 @@ class Loads:
         self.registers = Registers(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
         self.bank = Bank(to_sql, pace, run, clock) if to_sql and not ledgers_only else None
         self.cache = CacheLoad(to_cache, pace, run, clock) if to_cache else None
+        self.files = _file_load(design, self._tunnels, pace, clock) if changes_files else None
         self._to_sql = to_sql
         self.begun_s = self.ended_s = 0.0
 
@@ -84,7 +90,7 @@ class Loads:
     @property
     def _named(self) -> tuple[tuple[str, Load], ...]:
         """Every load with the application that it visits, "" for the only one and for loads that visit none."""
-        data: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache)
+        data: tuple[Load | None, ...] = (self.ledger, self.registers, self.bank, self.cache, self.files)
         return (*self.customers.items(), *(("", each) for each in data if each is not None))
 
     async def start(self) -> None:
@@ -132,6 +138,8 @@ class Loads:
             await tear_down(self._to_sql)
         if self.cache:
             await self.cache.clear()
+        if self.files:
+            await self.files.clear()
 
     async def close(self) -> None:
         """End all sessions and connections; safe to call again."""
@@ -164,3 +172,12 @@ class Loads:
             path_numbers(path, history, self.begun_s, end_s, first_fault_s, present.get(path))
             for path, history in self.histories.items()
         )
+
+
+def _file_load(design: Design, tunnels: Tunnels, pace: LoadPace, clock: Clock) -> FileLoad | None:
+    """Return a client of the design's first shared folder, or None if it has none."""
+    members = offering(design, SharedFolderTerms.kind)
+    if not members:
+        return None
+    hosts = tuple(member.host for member in members if member.component == members[0].component)
+    return FileLoad(tunnels, mounted(design.contexts[members[0]].layer.name), hosts, pace, clock)

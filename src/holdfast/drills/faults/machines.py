@@ -108,6 +108,22 @@ def _powered() -> tuple[Fault, ...]:
             hold_s=40.0,
         ),
         _underneath(
+            "machine-snapshot",
+            "cut the power of {hosts}, and take a snapshot of the disk",
+            "{hosts} lost power for a moment",
+            "snapshot",
+            lambda hypervisor, targets: tuple(map(hypervisor.snapshot, targets.hosts)),
+            hold_s=10.0,
+        ),
+        _underneath(
+            "machine-revert",
+            "revert {hosts} to the last snapshot",
+            "{hosts} came back with an older disk",
+            "snapshot",
+            lambda hypervisor, targets: tuple(map(hypervisor.revert, targets.hosts)),
+            hold_s=10.0,
+        ),
+        _underneath(
             "machine-freeze",
             "freeze {hosts} as a paused virtual machine, then let it go on",
             "{hosts} stood still and woke later, with an old idea of who leads",

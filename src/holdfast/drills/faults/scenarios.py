@@ -78,6 +78,15 @@ SCENARIOS = (
         fast=True,
     ),
     Scenario(
+        "snapshot-revert",
+        "take a snapshot of the leader's host, let it rejoin, then revert it to the snapshot",
+        (PlannedFault("machine-snapshot", "leader"), PlannedFault("machine-revert", "leader", 80.0)),
+        promise="the host serves nothing stale, and is healed from the others; nothing acknowledged is lost",
+        settle_s=180.0,
+        same_hosts=True,
+        changes_files=True,
+    ),
+    Scenario(
         "cold-start",
         "cut the power of all machines at once, and give it back",
         (PlannedFault("machine-power-off", "everyone", hold_s=10.0),),

@@ -1,0 +1,57 @@
+"""The rule for a shared folder: once a change is acknowledged, no host shows the file as it was before."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from holdfast.drills.record import CheckResult, Verdict
+
+RULE = "no stale file"
+ORIGINAL, CHANGED = "the original text, which is the longer one", "changed"
+# The kernel and the mount's client each cache a file's attributes for a second.
+CACHED_S = 2.0
+MAX_EXAMPLES = 5
+
+
+@dataclass(frozen=True, slots=True)
+class FileChange:
+    """The only change of a file. ``content`` is None if the file was deleted."""
+
+    name: str
+    content: str | None
+    acknowledged_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The contents of all files by name, as one host's mount showed them."""
+
+    host: str
+    started_s: float
+    contents: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class FileHistory:
+    """What a client of a shared folder did and saw. Times are on the drill's clock."""
+
+    changes: tuple[FileChange, ...]
+    listings: tuple[Listing, ...]
+
+
+def check_files(history: FileHistory) -> tuple[CheckResult, ...]:
+    """Compare every listing with the changes that were acknowledged before it started."""
+    reads = [
+        (listing, change)
+        for listing in history.listings
+        for change in history.changes
+        if change.acknowledged_s + CACHED_S < listing.started_s
+    ]
+    if not reads:
+        return (CheckResult(RULE, Verdict.UNKNOWN, "no file was read after it had been changed"),)
+    stale = [
+        f"{change.name} on {listing.host} at {listing.started_s:.1f} s"
+        for listing, change in reads
+        if listing.contents.get(change.name) != change.content
+    ]
+    text = f"{len(stale)} of {len(reads)} reads of {len(history.changes)} changed files were stale"
+    return (CheckResult(RULE, Verdict.BROKEN if stale else Verdict.KEPT, text, tuple(stale[:MAX_EXAMPLES])),)

@@ -1,0 +1,92 @@
+"""A client of a shared folder: it shortens, deletes and adds files, and reads them through every host's mount."""
+
+import asyncio
+
+from holdfast.drills.check.files import CHANGED, ORIGINAL, FileChange, FileHistory, Listing
+from holdfast.drills.clients.base import MARK, Clock, Load, LoadError, LoadPace
+from holdfast.drills.clients.endpoints import Tunnels
+from holdfast.model.quoting import shell
+from holdfast.wire.base import WireError
+
+# Each file is changed once, so the order in which late commands arrive does not matter.
+FILE_COUNT = 45
+CHANGES_PER_S, LISTINGS_PER_S = 0.5, 1.0
+_CREATE = """set -e
+mountpoint -q "${1%/*}"
+rm -rf "$1"
+mkdir "$1"
+for name in $3; do echo "$2" >"$1/$name"; done
+"""
+_WRITE = 'echo "$2" | dd of="$1" conv=fsync status=none'
+_LIST = 'cd "$1" && grep --recursive --text ""'
+
+
+class FileLoad(Load):
+    """Changes files in a folder of its own below ``mount``, which all ``hosts`` have mounted."""
+
+    def __init__(self, tunnels: Tunnels, mount: str, hosts: tuple[str, ...], pace: LoadPace, clock: Clock) -> None:
+        super().__init__(pace, clock)
+        self._tunnels, self._folder, self._hosts = tunnels, f"{mount}/{MARK}", hosts
+        self._changes: list[FileChange] = []
+        self._listings: list[Listing] = []
+
+    @property
+    def history(self) -> FileHistory:
+        """The acknowledged changes and the complete listings so far."""
+        return FileHistory(tuple(self._changes), tuple(self._listings))
+
+    async def fill(self) -> None:
+        """Create the files that will be shortened or deleted. Raises LoadError."""
+        names = [name for name in map(_file_name, range(FILE_COUNT)) if not name.startswith("added")]
+        if await self._run(self._hosts[0], shell(_CREATE, self._folder, ORIGINAL, " ".join(names))) is None:
+            raise LoadError(f"cannot create files in {self._folder} on {self._hosts[0]}")
+
+    async def start(self, begun_s: float) -> None:
+        """Begin to change and to read."""
+        self._issuer.begin(CHANGES_PER_S, self._change, begun_s)
+        self._issuer.begin(LISTINGS_PER_S, self._list_in_turn, begun_s)
+
+    async def read_back(self) -> None:
+        """Read all files once more on every host."""
+        for host in self._hosts:
+            if not await self._list(host):
+                self.missing[f"files@{host}"] = f"cannot read {self._folder}"
+
+    async def clear(self) -> None:
+        """Remove the folder. Raises LoadError."""
+        if await self._run(self._hosts[0], ("rm", "-rf", self._folder)) is None:
+            raise LoadError(f"cannot remove {self._folder}")
+
+    async def _change(self, number: int, _intended_s: float) -> None:
+        if number >= FILE_COUNT:
+            return
+        name = _file_name(number)
+        path = f"{self._folder}/{name}"
+        content = None if name.startswith("deleted") else CHANGED
+        host = self._hosts[number // 3 % len(self._hosts)]
+        if await self._run(host, shell(_WRITE, path, content) if content else ("rm", path)) is not None:
+            self._changes.append(FileChange(name, content, self._clock()))
+
+    async def _list_in_turn(self, number: int, _intended_s: float) -> None:
+        await self._list(self._hosts[number % len(self._hosts)])
+
+    async def _list(self, host: str) -> bool:
+        started_s = self._clock()
+        stdout = await self._run(host, shell(_LIST, self._folder))
+        if stdout is None:
+            return False
+        contents = dict(line.split(":", 1) for line in stdout.splitlines())
+        self._listings.append(Listing(host, started_s, contents))
+        return True
+
+    async def _run(self, host: str, argv: tuple[str, ...]) -> str | None:
+        """Return a command's output, or None if it failed or the host did not answer."""
+        try:
+            output = await asyncio.wait_for(self._tunnels.run(host, argv), self._pace.give_up_s)
+        except (WireError, TimeoutError):
+            return None
+        return None if output.exit_code else output.stdout
+
+
+def _file_name(number: int) -> str:
+    return f"{('shortened', 'deleted', 'added')[number % 3]}-{number}"
