@@ -147,7 +147,7 @@ def test_the_former_data_stay_unless_a_repository_took_a_backup_of_them(
 
 def test_the_former_data_of_a_member_that_was_down_stay(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "read_catalog", lambda *_: ((), {}))
-    monkeypatch.setattr(restore, "get_data", lambda *_: 9)
+    monkeypatch.setattr(restore, "get_data", lambda *_, **__: 9)
     host.role = ""
     restore.prepare(host.facts, JOB)
     restore.hold(host.facts, JOB)

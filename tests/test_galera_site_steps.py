@@ -107,7 +107,8 @@ def dumps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(site, "COPIES", tmp_path)
     monkeypatch.setattr(site, "logged", lambda *_: 0)
     monkeypatch.setattr(replication, "fetch", fetch)
-    monkeypatch.setattr(replication, "dump", lambda file: done.append(f"keep {file.name.partition('-')[0]}"))
+    monkeypatch.setattr(replication, "dump", lambda _: None)
+    monkeypatch.setattr(site, "move_to_quarantine", lambda _, folder: done.append(f"keep {folder.name}"))
     monkeypatch.setattr(replication, "load", lambda _: done.append("load"))
     return done
 

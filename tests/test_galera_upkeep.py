@@ -127,7 +127,8 @@ def test_only_what_a_start_reads_waits_for_one() -> None:
 
 def test_a_reload_sets_what_the_file_has_and_nothing_else_stays() -> None:
     text = "# Written\n[mariadbd]\nmax_connections = 500\nsql_mode = 'ANSI'\n"
-    assert changes(text, ["sql_mode", "slow_query_log"]) == (
+    assert changes(text, ["sql_mode", "sync_binlog", "slow_query_log"], {"sync_binlog": "1"}) == (
+        "SET GLOBAL sync_binlog = 1",
         "SET GLOBAL slow_query_log = DEFAULT",
         "SET GLOBAL max_connections = 500",
         "SET GLOBAL sql_mode = 'ANSI'",

@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.host.waiting import wait_until
 from holdfast.model.warnings import Code
-from lab import postgres_damage
-from lab.engines import POSTGRES, Database, Engine, machines_for
+from lab import galera_damage, postgres_damage
+from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -30,6 +30,7 @@ class Setup:
 
     - ``corrupt(database, host)``: creates the table ``victim`` with 1000 rows, damages it on a host, and reads it.
     - ``weaken``, ``add_account``: statements that cause drift. ``durable``: a query, and its answer without drift.
+    - ``drop_account``: what a person runs, if `apply` leaves the account alone.
     """
 
     network: str
@@ -39,6 +40,7 @@ class Setup:
     weaken: str
     add_account: str
     durable: tuple[str, str]
+    drop_account: str = ""
 
 
 SETUPS = {
@@ -50,6 +52,16 @@ SETUPS = {
         weaken="ALTER SYSTEM SET synchronous_commit = off; SELECT pg_reload_conf()",
         add_account="DROP ROLE IF EXISTS eve; CREATE ROLE eve LOGIN SUPERUSER",
         durable=("SHOW synchronous_commit", "on"),
+    ),
+    GALERA: Setup(
+        network="10.143.0",
+        unit="mariadb",
+        quarantine=galera_damage.QUARANTINE,
+        corrupt=galera_damage.corrupt_page,
+        weaken="SET GLOBAL innodb_flush_log_at_trx_commit = 0",
+        add_account="CREATE OR REPLACE USER eve; GRANT ALL ON *.* TO eve",
+        durable=("SELECT @@innodb_flush_log_at_trx_commit", "1"),
+        drop_account="DROP USER eve",
     ),
 }
 
@@ -94,6 +106,7 @@ def test_drift_is_reported_and_undone_by_apply(database: Database) -> None:
     assert "eve" in wait_for_warning(database, host, Code.ACCOUNTS_DRIFT)["warnings"]["ACCOUNTS_DRIFT"]
 
     database.cluster.holdfast("apply", "-y")
+    database.sql(setup.drop_account, host)
     database.cluster.ready()
     query, answer = setup.durable
     assert database.sql(query, host) == answer

@@ -120,7 +120,7 @@ SETUPS = {
         rounds=2,
         switched_s=HEALTHY_WITHIN_S,
         all_writable=True,
-        set_aside="zcat /var/lib/mysql/.copies/*.sql.gz",
+        set_aside="zcat /var/lib/mysql/.copies/*/*/all.sql.gz",
         trace=DIVERGED,
     ),
 }

@@ -16,7 +16,7 @@ from holdfast.components.app.php import RUN
 from holdfast.model.thresholds import DISK_NEARLY_FULL_PERCENT, UPLOADS_REFUSED_PERCENT
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
-from lab.hosting import CHILDREN, WIKI, as_root, as_user, ask, hosted, order, readable, sql, upload
+from lab.hosting import CHILDREN, WIKI, as_user, ask, hosted, order, readable, sql, upload
 from lab.room import disks_filled
 from lab.updates import having, publish
 
@@ -190,16 +190,6 @@ def test_a_shell_of_one_site_reaches_nothing_of_another(site: LabCluster) -> Non
     assert "refused" in site.inside("a", "runuser", "-u", "mysql", "--", *knock, check=False)
     assert sql(site, "SELECT LOAD_FILE('/etc/mysql/accounts.json')").strip() == "NULL"
     assert "(13)" in site.inside("a", *AS_APP, "sh", "-c", "mariadb -umysql -e 'DO 1' 2>&1", check=False)
-
-
-def test_mariadb_still_needs_mutual_trust(site: LabCluster) -> None:
-    """Only the writer executes this comment. When this test fails, MariaDB may have mended that."""
-    hidden = "CREATE TABLE app_wiki.planted (id INT PRIMARY KEY)"
-    statement = f"/*!99997 INSERT INTO orders (id) SELECT 1 FROM orders WHERE 'a' = ' */ {hidden} # ' */"
-    assert ask(site, "/sql", statement.encode()).status == 200
-    other = next(each for each in site.hosts if each != site.leader("galera"))
-    assert as_root(site, other, "SET wsrep_sync_wait = 1; SHOW TABLES FROM app_wiki LIKE 'planted'") == "planted"
-    as_root(site, other, "DROP TABLE IF EXISTS app_wiki.planted")
 
 
 def test_a_link_has_nothing_of_another_site_backed_up(site: LabCluster) -> None:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from holdfast.components.gluster.build import PROGRAM
+from holdfast.host.waiting import wait_until
 from lab.cluster import LabCluster, own_cluster
 from lab.credentials import all_replaced
 from lab.engines import GALERA, Database, only
@@ -107,7 +108,8 @@ def test_a_joiner_does_not_keep_the_gtid_domain_of_its_donor(site: LabCluster) -
         database.sql("SET GLOBAL wsrep_gtid_domain_id = 0", host)
     try:
         site.inside(joiner, "systemctl", "restart", "mariadb.service")
-        site.ready()
+        # The cluster is degraded meanwhile, because the donors have drifted.
+        wait_until("it to join", lambda: "Synced" in database.sql("SHOW STATUS", joiner, check=False), 120.0, 1.0)
         assert database.sql("SELECT @@wsrep_gtid_domain_id", joiner) == "1"
     finally:
         for host in donors:

@@ -24,6 +24,7 @@ from holdfast.cli.terminal import Format, OutputOption, YesOption, complain, emi
 from holdfast.model.backup import Backups
 from holdfast.model.errors import Exit, UsageError
 from holdfast.model.storage import folder_of
+from holdfast.model.warnings import Code
 from holdfast.runner import gate
 from holdfast.runner.canary import try_canaries
 from holdfast.runner.cluster import Cluster
@@ -99,7 +100,9 @@ def backup_run(
     makers = tuple(each for each in design.contexts if design.components[each.component].backups.back_up)
     readings = asyncio.run(cluster.observe(makers)) if makers else {}
     leaders = frozenset(each for each in makers if gate.leads(design, each, readings))
-    show_and_perform(cluster, back_up(design, datetime.now(UTC), cluster.without, leaders=leaders), yes)
+    corrupt = frozenset(member for member, reading in readings.items() if Code.DATA_CORRUPT in reading.warnings)
+    operation = back_up(design, datetime.now(UTC), cluster.without, leaders=leaders, corrupt=corrupt)
+    show_and_perform(cluster, operation, yes)
     say("done. Next: holdfast backup list")
 
 

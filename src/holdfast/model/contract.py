@@ -95,6 +95,7 @@ class Membership:
       is out of the cluster; it may be repeated.
     - ``rebuild``: the command by which a member that does not lead quarantines its data and copies it from the
       others. It may end before the copy does, if the member does not read as healthy until then. It may be repeated.
+      It is empty for a member that only votes.
     - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
     - ``forget_sites``: the command that removes what a second site has left in its data; it may be repeated.
     """

@@ -99,12 +99,13 @@ def back_up(
     without: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
+    corrupt: frozenset[Member] = frozenset(),
 ) -> Operation:
     """Return how a backup is made now in every repository, but for hosts left out on purpose.
 
-    Raises RunError when there is none.
+    ``leaders`` are a poor source, and ``corrupt`` members the last. Raises RunError when there is no repository.
     """
-    if not (steps := backup_tasks(design, asked, without, only_files, leaders)):
+    if not (steps := backup_tasks(design, asked, without, only_files, leaders, corrupt)):
         raise RunError(NO_BACKUPS)
     return Operation("backup run", steps)
 
@@ -115,11 +116,12 @@ def backup_tasks(
     without: frozenset[str],
     only_files: bool = False,
     leaders: frozenset[Member] = frozenset(),
+    corrupt: frozenset[Member] = frozenset(),
 ) -> tuple[Task, ...]:
     """Return the steps of `back_up`; none in a cluster without backups."""
     steps: tuple[Task, ...] = ()
     for name, engine in design.components.items():
-        members = sorted(design.of(name), key=lambda each: each not in leaders)
+        members = sorted(design.of(name), key=lambda member: (member not in corrupt, member not in leaders))
         contexts = tuple(design.contexts[each] for each in members if each.host not in without)
         if engine.backups.back_up and (engine.backups.restore_files or not only_files):
             steps += engine.backups.back_up(contexts, asked)

@@ -30,8 +30,10 @@ def find_member(design: Design, layer: str, host: str) -> Member:
 
 def members_with_data(design: Design, component: str) -> list[Member]:
     """Return the members of a component that keep a copy of its data, unlike an arbitrator or a client."""
-    data_folders = design.components[component].membership.data
-    return [member for member in design.of(component) if data_folders(design.contexts[member])]
+    membership = design.components[component].membership
+    assert membership.rebuild is not None
+    contexts = (design.contexts[member] for member in design.of(component))
+    return [context.member for context in contexts if membership.data(context) and membership.rebuild(context)]
 
 
 def plan_rebuild(design: Design, member: Member, readings: Mapping[Member, Reading]) -> Operation:

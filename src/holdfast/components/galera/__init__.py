@@ -3,7 +3,7 @@
 from holdfast.components.databases import database_rules
 from holdfast.components.galera.activity import activity
 from holdfast.components.galera.archive import back_up, dump, inventory, open_copy, prove, restore_part, start_due
-from holdfast.components.galera.build import build, declare, switchover
+from holdfast.components.galera.build import build, declare, rebuild, switchover
 from holdfast.components.galera.faults import MILESTONES, faults
 from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.migrations import migration_stall
@@ -25,7 +25,7 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: (DATA,), replicated=True, forget_sites=forget_sites),
+    membership=Membership(data=lambda _context: (DATA,), replicated=True, rebuild=rebuild, forget_sites=forget_sites),
     rules=database_rules(guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage)),
     leading=Leading(
         roles=("writer",),

@@ -99,7 +99,8 @@ def back_up(contexts: tuple[Context, ...], asked: datetime) -> tuple[Task, ...]:
     able = [context for context in contexts if store_of(context)]
     if not able:
         return ()
-    # Not the writer, which comes first: a backup blocks its commits while a slow repository takes the last files.
+    # Corrupt members come first, and then the writer: a backup blocks its commits while a slow repository takes the
+    # last files.
     one = able[-1]
     store = store_of(one)
     what = f"backup of all data of {one.layer.name} to {' and '.join(store.places if store else ())}"

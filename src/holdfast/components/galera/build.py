@@ -15,6 +15,7 @@ from holdfast.components.galera.names import (
     FACTS,
     FLAGS,
     GROUP_PORT,
+    HINTS,
     INIT_FILE,
     IST_PORT,
     LEAVING,
@@ -153,9 +154,7 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         Directory(CONFIGURATION),
         *certificates(context.host.name, UNIT, Effect.RELOAD),
         *tools,
-        Directory(SST_PROGRAMS),
-        File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2"), mode=0o755),
-        File(f"{SST_PROGRAMS}/environment", f"PATH={SST_PROGRAMS}:$PATH\n"),
+        *_wrappers(),
         File.private(ACCOUNTS, json.dumps(passwords) + "\n", USER),
         File(INIT_FILE, f"SET GLOBAL wsrep_gtid_domain_id = {domain_of(context.spec)};\n"),
         File(SETTINGS, _settings(context, at_start), unit=UNIT, effect=Effect.RESTART),
@@ -194,10 +193,20 @@ def _server(context: Context, tools: Iterable[Part], version: str) -> tuple[Part
         File("/etc/apt/apt.conf.d/91holdfast-mariadb", render(__package__, "apt.conf.j2", script=FLAGS)),
         Unit(UNIT, verify=VERIFY),
         Unit(STATUS_UNIT),
+        Step("global variables", tool("drift", "reset"), tool("drift", "check")),
         Step("accounts and databases", tool("accounts", "apply"), tool("accounts", "check"), timeout_s=120.0),
         *site_parts(context, version),
         *((Directory(NOTE_FOLDER), *archive_units(context), *seed_parts(context)) if store_of(context) else ()),
     )
+
+
+def _wrappers() -> Iterable[Part]:
+    """Return the scripts around MariaDB's own programs."""
+    values = {"programs": SST_PROGRAMS, "hints": HINTS, "clear": tool("datadir", "transfer")}
+    yield Directory(SST_PROGRAMS)
+    yield File(f"{SST_PROGRAMS}/mariadb-backup", render(__package__, "mariadb-backup.sh.j2", **values), mode=0o755)
+    yield File(f"{SST_PROGRAMS}/environment", render(__package__, "sst-environment.sh.j2", **values))
+    yield File(f"{LIBRARY}/galera-log-filter", render(__package__, "log-filter.sh.j2", **values), mode=0o755)
 
 
 def accounts(context: Context) -> tuple[str, ...]:
@@ -293,6 +302,11 @@ def _settings(context: Context, at_start: Mapping[str, str]) -> str:
         domain=domain_of(context.spec),
         own_domain=domain_of(context.spec) + 1 + [peer.name for peer in context.peers].index(context.host.name),
     )
+
+
+def rebuild(context: Context) -> tuple[str, ...]:
+    """Return the command that gives a member a new copy of the data; none for an arbitrator."""
+    return () if is_arbitrator(context) else tool("rebuild")
 
 
 def switchover(context: Context, to_host: str) -> Task:

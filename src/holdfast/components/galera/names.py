@@ -23,6 +23,8 @@ ACCOUNTS = f"{CONFIGURATION}/accounts.json"
 FACTS = "/etc/holdfast/galera.json"
 STARTING = "/run/mysqld/starting.json"
 LEAVING = "/run/mysqld/leaving.json"
+# Log lines about damage, for `service/corruption.py`.
+HINTS = "/run/mysqld/hints"
 SEEN_FOLDER = "galera"
 # What makes backups, and archives the binlog between them. Their record belongs to root, as the store does.
 ARCHIVE_TIMER, ARCHIVE_UNIT, BACKUP_UNIT = "galera-archive.timer", "galera-archive.service", "galera-backup.service"

@@ -36,8 +36,9 @@ def probes(context: Context) -> tuple[Probe, ...]:
             Probe("vote", ("dd", f"if={VOTE}", "iflag=nofollow", "status=none"), read_vote, units=(ARBITRATOR_UNIT,)),
         )
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
-    argv = ("curl", "-sS", "--cacert", f"{TLS}/ca.crt", url)
-    read = partial(read_member, force=" ".join(tool("force")), convert=" ".join(tool("convert")))
+    argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
+    rebuild = f"holdfast replace {context.host.name} --layer {context.layer.name}"
+    read = partial(read_member, rebuild=rebuild, force=" ".join(tool("force")), convert=" ".join(tool("convert")))
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
     member = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):

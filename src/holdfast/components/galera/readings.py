@@ -5,17 +5,17 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.model import backup_status as status
-from holdfast.model.probes import Output, Reading, State, object_in
+from holdfast.model.probes import APPLY, Output, Reading, State, object_in
 from holdfast.model.warnings import Code, Warned, by_code
 
 # `wsrep_local_state` of one that gives a copy to another, and of one that has all changes.
 _DONOR, _SYNCED = 2, 4
 
 
-def read_member(output: Output, force: str = "", convert: str = "") -> Reading:
-    """Read what a member tells of itself. ``force`` and ``convert``: the commands of those names, for remedies."""
+def read_member(output: Output, force: str = "", convert: str = "", rebuild: str = "") -> Reading:
+    """Read what a member tells of itself. The other arguments are the commands of those names, for remedies."""
     said = object_in(output.stdout)
-    found = _read_member(output, said, force, convert)
+    found = _add_integrity(_read_member(output, said, force, convert), said, rebuild)
     if not found.role and "cluster" in said and said.get("position", -1) >= 0:
         # For `recovery.py`: who has the last commit.
         found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
@@ -48,6 +48,27 @@ def _read_member(output: Output, said: dict[str, Any], force: str, convert: str)
         remedy = "it stands aside by itself if the others are well; a change that all have to make cannot be ended"
         return Reading(State.DEGRADED, said["role"], wrong, facts, remedy=remedy)
     return Reading(State.OK, said["role"], facts=facts, warnings=by_code(_unsafe(said.get("tables", {}), convert)))
+
+
+def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str) -> Reading:
+    """Add damage and drift. Accounts are only a warning: no gate must wait for what only a person can remove."""
+    warnings, drift = dict(reading.warnings), state.get("drift", {})
+    if settings := drift.get("settings"):
+        warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY} resets that"
+    if accounts := drift.get("accounts"):
+        warnings[Code.ACCOUNTS_DRIFT] = f"accounts: {'; '.join(accounts)}"
+    if damage := state.get("corrupt"):
+        warnings[Code.DATA_CORRUPT] = f"{damage}; rebuild this member: {rebuild}"
+        if reading.state is State.OK:
+            reading = replace(reading, state=State.DEGRADED, reason=f"its data is corrupt: {damage}", remedy=rebuild)
+    # With wsrep_on = OFF a member looks like a joiner.
+    if settings and reading.state in (State.OK, State.STARTING):
+        reading = replace(reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY, lasting=False)
+    if reading.reason.startswith("needs a full state transfer"):
+        reading = replace(reading, remedy=f"free disk space, or give the old data up: {rebuild}")
+    elif reading.reason.startswith("cannot start: the data cannot be read"):
+        reading = replace(reading, remedy=f"holdfast diagnose may know the cause; if files are damaged: {rebuild}")
+    return replace(reading, warnings=warnings)
 
 
 def _unsafe(tables: Mapping[str, Any], convert: str) -> Iterator[Warned]:

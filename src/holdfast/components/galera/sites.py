@@ -9,7 +9,7 @@ from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
-SITE_MODULES = ("replication", "site", "standby")
+SITE_MODULES = ("replication", "site", "site_restore", "standby")
 SETTINGS = f"{CONFIGURATION}/site.json"
 # The domains in between are those of a site's members.
 DOMAINS_PER_SITE = 100

@@ -73,6 +73,12 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
     ]
 
 
+def has_stale_replicator(session: Session, wanted: dict[str, list[str]]) -> bool:
+    """Return whether a restore has brought back the account of a second site that is gone. Raises Failed."""
+    question = f"SELECT 1 FROM mysql.global_priv WHERE User = '{REPLICATOR}' AND Host = '%'"  # noqa: S608
+    return REPLICATOR not in wanted and bool(session.query(question, TIMEOUT_S))
+
+
 def has_time_zones(session: Session) -> bool:
     """Tell whether the server knows zones by name; without them CONVERT_TZ answers NULL. Raises Failed."""
     return bool(session.query("SELECT 1 FROM mysql.time_zone_name WHERE Name = 'UTC'", TIMEOUT_S))
@@ -95,7 +101,8 @@ def main(facts: Facts, session: Session, act: str) -> None:
     """Make the accounts, or check them and exit with 1 if one is missing."""
     wanted = records.read(dict[str, list[str]], facts.accounts)
     if act == "check":
-        sys.exit(1 if missing(session, wanted) or not has_time_zones(session) else 0)
+        is_due = missing(session, wanted) or has_stale_replicator(session, wanted) or not has_time_zones(session)
+        sys.exit(1 if is_due else 0)
     for attempt in reversed(range(ATTEMPTS)):
         wait_for_server(facts)
         try:
@@ -110,6 +117,8 @@ def provide(session: Session, wanted: dict[str, list[str]]) -> None:
     """Make what is missing. Raises Failed."""
     if not has_time_zones(session):
         commands.pipe(TIME_ZONES, ("mariadb", "--no-defaults", f"--socket={SOCKET}", "mysql"), TIMEOUT_S).checked()
+    if has_stale_replicator(session, wanted):
+        session.query(f"DROP USER IF EXISTS {REPLICATOR}", timeout_s=20.0)
     for name in missing(session, wanted):
         for statement in statements(name, *wanted[name]):
             session.query(statement, timeout_s=20.0)

@@ -23,7 +23,7 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, is_backup_due,
 
 from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
 from .catalog import Entry, gaps, is_cut, reach_of, restorable_until
-from .facts import DATA, SOCKET, USER, Facts, facts_for_root
+from .facts import DATA, HINTS, SOCKET, USER, Facts, facts_for_root
 from .peers import state_of, states
 from .roles import WRITER, archivist, takes_part
 from .state import MemberState
@@ -40,8 +40,11 @@ SST_TIMEOUT_S = DAY_S
 BACKUP = f"""
 folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
-    --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/said" ||
-    {{ grep -i error "$folder/said" | tail -n 3 >&2; exit 1; }}
+    --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" && exit
+grep -aiE '^\\[.*corrupt' "$folder/log" | tail -n 2 > {HINTS}/backup
+# The dump of a damaged page has customers' data.
+grep -av '^ len ' "$folder/log" | grep -ai error | tail -n 3 >&2
+exit 1
 """
 
 
@@ -75,10 +78,19 @@ def is_archivist(facts: Facts, state: MemberState) -> bool:
     """Tell whether this member archives the binlog. At a standby site none does."""
     if not takes_part(state) or state.read_only:
         return False
+    if archivist(state.members, state.writer) == facts.own and not state.corrupt:
+        return True
+    members = states(facts, facts.others) | {facts.own: state}
+    able = [name for name in state.members if name in members and takes_part(members[name])]
+    return archivist(able, state.writer, [name for name in able if members[name].corrupt]) == facts.own
+
+
+def is_backup_source(facts: Facts, state: MemberState) -> bool:
+    """Return whether full backups are this member's duty, given that it archives the binlog."""
     if archivist(state.members, state.writer) == facts.own:
         return True
-    able = {facts.own, *(name for name, each in states(facts, facts.others).items() if takes_part(each))}
-    return archivist([name for name in state.members if name in able], state.writer) == facts.own
+    corrupt = [name for name, other in states(facts, facts.others).items() if other.corrupt]
+    return archivist(state.members, state.writer, corrupt) == facts.own
 
 
 def upkeep(facts: Facts) -> None:
@@ -88,8 +100,9 @@ def upkeep(facts: Facts) -> None:
     places = archive_binlogs(facts, state.cluster) if facts.places and is_archivist(facts, state) else {}
     record(at=time.time(), places=places)
     # Who only stands in for a joiner may be the writer, or its donor: the full backup waits, until it is overdue.
-    is_first = archivist(state.members, state.writer) == facts.own
-    last, is_relieved = progress().backup, takes_part(state) and (state.read_only or not is_first)
+    is_first = bool(places) and is_backup_source(facts, state)
+    # A failure on damaged data stays on record until the member is rebuilt.
+    last, is_relieved = progress().backup, takes_part(state) and not is_first and not state.corrupt
     if (wrong := standing_failures(last, places, is_relieved=is_relieved)) != last.wrong:
         record(backup=replace(last, wrong=wrong))
     if is_first and due_repositories(time.time(), facts.schedule, progress()):
@@ -196,6 +209,9 @@ def back_up(facts: Facts, *, only_due: bool = False) -> dict[str, str]:
 
 def upload_backup(facts: Facts, repository: str, history: str) -> None:
     """Make a full backup in one repository. Raises Failed."""
+    # mariadb-backup would copy a zeroed page without a word, and such backups would displace the clean ones.
+    if damage := state_of(facts, facts.own).corrupt:
+        raise Failed(f"the data is corrupt: {damage}")
     words = (f"history={history}", f"after={last_transaction()}")
     upload(facts, repository, "full", "all.mbstream", words, "bash", "-c", BACKUP)
 
@@ -219,7 +235,17 @@ def list_repositories(facts: Facts, *, thorough: bool) -> list[dict[str, object]
     if thorough and (state.role == WRITER or is_archivist(facts, state)):
         problems = {name: each.why for name, each in archive_binlogs(facts, state.cluster, relist=True).items()}
     catalog, silent = read_catalog(facts)
+    if state.corrupt or any("corrupt" in why for why in progress().backup.wrong.values()):
+        problems |= list_damaged_attempts(facts.own, progress().backup, catalog)
     return [listing(name, catalog, (problems | silent).get(name, "")) for name in facts.places]
+
+
+def list_damaged_attempts(host: str, last: BackupRun, catalog: Sequence[Entry]) -> dict[str, str]:
+    """Return the failures of a run on damaged data, for the repositories that have got no full backup since."""
+    made_up = {entry.repository for entry in catalog if entry.full and entry.begun > last.at}
+    return {
+        name: f"the last backup from {host} failed: {why}" for name, why in last.wrong.items() if name not in made_up
+    }
 
 
 def list_folder(facts: Facts, folder: str) -> list[dict[str, object]]:

@@ -6,9 +6,10 @@ A member that does not run does not change. So all have the same facts, whenever
    member's disk before it takes another change. When all members that such a record names are ready and have the same
    record, nobody else can have gone on after them: that would have taken one of them. One of them must also have
    applied all earlier changes: Galera records a component of joiners just the same, whose donor has left with the
-   data, and one of members that lag behind a writer that has left.
+   data, and one of members that lag behind a writer that has left. A record that names one member counts for
+   nothing: that disk may be an old snapshot, and nobody can confirm it. So does one that a newer member disproves.
 2. Without such a record (a clean stop removes it) every member of the design must be ready.
-3. Of these, the one with the highest position bootstraps; among equals, the first in order.
+3. Of these, the one with the highest position bootstraps; among equals, the first in order that is not corrupt.
 
 A missing member may have newer data, or still run. The others wait for it, and only a person can declare it lost
 (``without``).
@@ -48,6 +49,7 @@ class Answer:
     - ``without``: whom a person has declared lost there. ``why``: what it is busy with.
     - ``ended``: clusters whose data count for nothing, since a restore has left them.
     - ``was_synced``: it is known to have had all changes while ``last_view`` held.
+    - ``corrupt``: what is damaged in its data, if anything.
     """
 
     phase: str
@@ -58,6 +60,7 @@ class Answer:
     why: str = ""
     ended: frozenset[str] = frozenset()
     was_synced: bool = False
+    corrupt: str = ""
 
     @property
     def is_empty(self) -> bool:
@@ -67,7 +70,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What a member does now: ``join`` the cluster that runs, ``start`` one, or ``wait``; and why."""
+    """What a member does now: ``join`` the cluster, ``start`` one, ``wait``, or ``forget`` its last view; and why."""
 
     act: str
     why: str
@@ -94,6 +97,10 @@ def decide(own: str, order: Iterable[str], answers: Mapping[str, Answer]) -> Dec
             "wait", f"waits for the restored data: {', '.join(left)} only have data from before the restore"
         )
     if first == own:
+        # Only the member that would bootstrap gives the record up. Otherwise two could decide by different rules.
+        for name, other in ready.items():
+            if other.cluster == ready[own].cluster and other.position > ready[own].position:
+                return Decision("forget", f"{name} has newer data than the last primary component on this disk")
         return Decision("start", _reason(own, chosen))
     return Decision("wait", f"waits for {first}, which bootstraps the cluster: {_reason(first, chosen)}")
 
@@ -123,7 +130,7 @@ def last_together(ready: Mapping[str, Answer]) -> frozenset[str]:
             for name, each in ready.items()
             if each.last_view and _same(each.last_view, answer.last_view)
         }
-        if answer.last_view and same.keys() == answer.last_view.members:
+        if answer.last_view and len(same) > 1 and same.keys() == answer.last_view.members:
             return frozenset(same.values())
     return frozenset()
 
@@ -147,7 +154,10 @@ def missed(order: Iterable[str], answers: Mapping[str, Answer]) -> list[str]:
 def newest(order: Iterable[str], answers: Mapping[str, Answer]) -> str:
     """Return the member with the newest data, the first of them in order; one without data comes last."""
     present = [name for name in order if name in answers]
-    return max(present, key=lambda name: (not answers[name].is_empty, answers[name].position, -present.index(name)))
+    # A corrupt member with later commits still goes first: the others get them by IST, which reads no page.
+    return min(
+        present, key=lambda name: (answers[name].is_empty, -answers[name].position, bool(answers[name].corrupt))
+    )
 
 
 def _reason(name: str, ready: Mapping[str, Answer]) -> str:

@@ -1,5 +1,6 @@
 """What the programs know of their member: the facts that the design wrote, and the files that they share."""
 
+import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -24,6 +25,11 @@ COPIES = DATA / ".copies"
 UNFINISHED = ".sst"
 # Our `mariadb-backup` leaves it when all data of an SST have arrived.
 RECEIVED = Path("/run/mysqld/sst-received")
+# For `datadir.py`: a restore has ended the history of these data. From it: they did not fit into the quarantine.
+OBSOLETE, SST_REFUSED = Path("/run/mysqld/obsolete"), Path("/run/mysqld/sst-refused")
+# Says what `corruption.py` has found. It leaves with the data, and is part of no backup or state transfer.
+CORRUPT = DATA / "holdfast.corrupt"
+HINTS = Path("/run/mysqld/hints")
 FORCED = Path("/run/mysqld/forced.json")
 # When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
 # second is there. Then the progress of the restore, and what the next apply says of it.
@@ -106,6 +112,20 @@ def last_view() -> LastView | None:
         return read_last_view(LAST_VIEW.read_text(errors="replace"))
     except OSError:
         return None
+
+
+def read_damage() -> str:
+    """Return what is known to be damaged in this member's data, or ""."""
+    try:
+        return CORRUPT.read_text(errors="replace").strip() or "it was marked as corrupt"
+    except OSError:
+        return ""
+
+
+def read_options(parameters: Path) -> dict[str, str]:
+    """Return the values in our option files, which lie beside ``parameters``, as SQL takes them. Raises OSError."""
+    text = "".join(path.read_text() for path in sorted(parameters.parent.glob("*-holdfast.cnf")))
+    return {name.replace("-", "_"): value for name, value in re.findall(r"(?m)^([\w-]+) = (.*)$", text)}
 
 
 def facts_for_root(path: str) -> Facts:

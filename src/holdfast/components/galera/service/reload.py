@@ -1,13 +1,13 @@
 """Have the running server reload its certificates and parameters: galera-tool reload FACTS"""
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 
 from holdfast.host.errors import Failed
 
-from .facts import read_facts
+from .facts import read_facts, read_options
 from .session import Disconnected, Session, quoted
 
 TIMEOUT_S = 10.0
@@ -19,11 +19,15 @@ _GIVEN = """SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES
         AND (GLOBAL_VALUE_PATH = {} OR GLOBAL_VALUE_ORIGIN = 'SQL')"""
 
 
-def changes(text: str, given: Iterable[str]) -> tuple[str, ...]:
-    """Return the statements that bring a file into force. ``given``: the variables that are not at their default."""
+def changes(text: str, given: Iterable[str], options: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the statements that bring a file into force.
+
+    ``given``: the variables that are not at their default. ``options``: the values in all our option files, which
+    DEFAULT would ignore.
+    """
     lines = [line for line in text.splitlines() if " = " in line and not line.startswith("#")]
     wanted = {line.partition(" = ")[0] for line in lines}
-    gone = [f"{name} = DEFAULT" for name in given if name not in wanted]
+    gone = [f"{name} = {options.get(name, 'DEFAULT')}" for name in given if name not in wanted]
     return tuple(f"SET GLOBAL {each}" for each in (*gone, *lines))
 
 
@@ -31,7 +35,7 @@ def main(session: Session, path: Path) -> None:
     """Set what has changed. Raises SystemExit if the server refuses or times out: it still has the old values."""
     try:
         given = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
-        for statement in (*_CERTIFICATES, *changes(path.read_text(), given)):
+        for statement in (*_CERTIFICATES, *changes(path.read_text(), given, read_options(path))):
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:
         print(f"{error}; it reads its files when it starts")

@@ -66,7 +66,7 @@ def prepare(facts: Facts, job: Restore) -> None:
         # The recovery target may lie in the last half minute, whose binlog is not archived yet.
         archive_binlogs(facts, job.left, relist=True)
     catalog, silent = read_catalog(facts, job.goal.folder)
-    number = get_data(facts, job.goal, catalog)
+    number = get_data(facts, job.goal, catalog, check_sites=bool(facts.report))
     # Unless the copy has just replayed all of it, nobody knows whether the binlog leads back to the present data.
     if serves and job.goal != RecoveryTarget(job.left):
         save_present(facts, job, [each for each in facts.places if each not in silent])
@@ -90,13 +90,15 @@ def save_present(facts: Facts, job: Restore, repositories: Iterable[str]) -> Non
     records.write(UNSAVED, job.since)
 
 
-def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...]) -> int:
+def get_data(facts: Facts, target: RecoveryTarget, catalog: tuple[Entry, ...], *, check_sites: bool = False) -> int:
     """Recover a copy beside the database, and return its last transaction. Raises as `prepare`."""
     if last_restore().phase not in (RESTORES, RESTORED):
         # A power cut at the end of the last restore has left them. They would be taken for the present data.
         as_server("rm", "-rf", "--", str(FORMER))
     with copy_in(COPY).restoring(base_of(catalog, target).data_bytes):
         number = recover(facts, COPY, target, catalog)
+        if check_sites:
+            as_server(TOOL, "site_restore", FACTS, str(COPY / "socket"))
         stop(COPY)
     as_server("sh", "-c", 'cd "$0" && rm -f socket pid server.log', str(COPY))
     return number

@@ -4,7 +4,7 @@ The name of the writer is a row in the database itself. All members see changes 
 that is cut off can neither change it nor serve. So no two of them ever agree on different writers.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from .state import MemberState
@@ -71,9 +71,14 @@ def takes_part(state: MemberState) -> bool:
     return bool(state.role) or state.state == SYNCED
 
 
-def archivist(members: Sequence[str], writer: str) -> str:
-    """Return who makes the backups: the last member that takes no writes, "" when nobody serves."""
-    return max(members, key=lambda name: (name != writer, members.index(name)), default="")
+def archivist(members: Sequence[str], writer: str, corrupt: Collection[str] = ()) -> str:
+    """Return who makes the backups: the last sound member that takes no writes, "" when nobody serves."""
+    return max(members, key=lambda name: (name not in corrupt, name != writer, members.index(name)), default="")
+
+
+def sound_replicas(others: Mapping[str, MemberState]) -> list[str]:
+    """Return the replicas that can relieve a corrupt member."""
+    return [name for name, state in others.items() if state.role == REPLICA and not (state.corrupt or state.trouble)]
 
 
 def should_claim(server: ServerStatus) -> bool:

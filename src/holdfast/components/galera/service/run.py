@@ -10,7 +10,6 @@ import shutil
 import sys
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
@@ -19,23 +18,26 @@ from holdfast.host import commands, disks, files, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
+from .datadir import CLEARED, check_space, clear, has_databases, list_contents
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by
 from .facts import (
-    COPIES,
     DATA,
     EMPTY,
     FORCED,
     GCACHE_PAGES,
     LAST_VIEW,
+    OBSOLETE,
     RECEIVED,
     SEED_NOTE,
     SEED_WANTED,
     SITE_CONNECTION,
+    SST_REFUSED,
     UNFINISHED,
     Facts,
     Forced,
     Seen,
     last_view,
+    read_damage,
     read_facts,
 )
 from .peers import states
@@ -44,6 +46,7 @@ from .roles import REPLICA
 from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
 
 SERVER = "/usr/sbin/mariadbd"
+LOG_FILTER = "/usr/local/lib/holdfast/galera-log-filter"
 BOOTSTRAP = "--wsrep-new-cluster"
 # Bash reads it before the script of an SST, which then finds our `mariadb-backup`. Our own PATH would not do: the
 # server puts /usr/bin in front of it.
@@ -73,12 +76,11 @@ def main(facts: Facts) -> None:
     starting = MemberState(BUSY, why=starting_words(failed))
     publish(facts, starting)
     # What was said for an earlier start does not hold for this one.
-    for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED):
+    for path in (FORCED, EMPTY, SEED_WANTED, RECEIVED, OBSOLETE):
         path.unlink(missing_ok=True)
     wait_for_restore(facts)
     wait_for_room(facts)
     publish(facts, starting)
-    keep_unreplicated(DATA)
     make_whole(DATA)
     reset_replication(DATA)
     cluster, position = recovered()
@@ -89,7 +91,8 @@ def main(facts: Facts) -> None:
     print(f"has position {position} of cluster {cluster}", flush=True)
     view = last_view()
     was_synced = view is not None and view.view == records.read_or(Seen, facts.seen, Seen()).synced_in
-    options = wait_for_turn(facts, Answer(READY, cluster, position, view, ended=ended, was_synced=was_synced))
+    answer = Answer(READY, cluster, position, view, ended=ended, was_synced=was_synced, corrupt=read_damage())
+    options = wait_for_turn(facts, answer)
     # Galera would bootstrap by itself from this file. There is one way to do that, and it is `decision.py`.
     LAST_VIEW.unlink(missing_ok=True)
     # A joiner writes its pid file only after the state transfer.
@@ -97,7 +100,7 @@ def main(facts: Facts) -> None:
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
     limit = binlog_limit(shutil.disk_usage(DATA).total, facts.parameters.read_text())
-    os.execv(SERVER, [SERVER, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
+    os.execv(LOG_FILTER, [LOG_FILTER, SERVER, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
 
 
 def binlog_limit(disk_bytes: int, parameters: str) -> list[str]:
@@ -155,31 +158,16 @@ def starting_words(failed: int) -> str:
     return f"exits soon after each start, {failed} times in a row now"
 
 
-def keep_unreplicated(data: Path) -> None:
-    """Save the MyISAM and Aria tables of a member that was voted out: its SST would delete the only copy."""
-    state = data / "grastate.dat"
-    if not state.exists() or NO_CLUSTER not in state.read_text():
-        return
-    for table in (each for each in data.glob("[!.]*/*.M[AY]D") if each.parent.name not in ("mysql", "sys")):
-        folder = data / COPIES.name / f"unreplicated-{state.stat().st_mtime:.0f}" / table.parent.name
-        folder.mkdir(parents=True, exist_ok=True)
-        for path in table.parent.glob(f"{table.stem}.*"):
-            with suppress(FileExistsError):
-                (folder / path.name).hardlink_to(path)
-        files.flush(folder)
-        print(f"only this member has the rows of {table.stem}: its files are kept in {folder}", flush=True)
-
-
 def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
     """Give a member with incomplete data, or none, an empty database until its SST. Raises OSError, TimedOut."""
     mark = data / UNFINISHED
     # After a boot another process may have that number, and no transfer would begin until it has ended.
     (data / "wsrep_sst.pid").unlink(missing_ok=True)
     if mark.exists() or is_half_installed(data):
-        print("a state transfer or the installation was interrupted: removing the incomplete data", flush=True)
-        for path in data.iterdir():
-            if not path.name.startswith(".") and path.name != "lost+found":
-                files.remove(path)
+        print("the data directory is incomplete: making an empty database until the state transfer", flush=True)
+        clear(data)
+        for path in list_contents(data):
+            files.remove(path)
     if not (data / "ibdata1").exists():
         files.make_folder(mark, 0o700)
         installed = commands.run(install, INSTALL_TIMEOUT_S, stdout=None, stderr=None)
@@ -188,12 +176,12 @@ def make_whole(data: Path, install: tuple[str, ...] = INSTALL) -> None:
             raise TimedOut(installed.failure)
         files.flush(data)
         files.remove(mark)
+    files.remove(data / CLEARED)
 
 
 def is_half_installed(data: Path) -> bool:
     """Tell whether the first, empty database was not finished: the package never makes it again. Raises OSError."""
-    names = {path.name for path in data.iterdir() if path.is_dir() and not path.name.startswith(".")}
-    unused = names <= {"mysql", "performance_schema", "sys", "lost+found"} and not (data / "grastate.dat").exists()
+    unused = not has_databases(data) and not (data / "grastate.dat").exists()
     # `INSTALL` writes this file last.
     last = data / "mariadb_upgrade_info"
     return unused and (data / "ibdata1").exists() and not (last.exists() and last.stat().st_size)
@@ -234,6 +222,11 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
         found = states(facts, facts.others)
         answers = {name: state.answer for name, state in found.items()} | {facts.own: own}
         decision, seed = decide(facts.own, facts.members, answers), None
+        if decision.act == "forget":
+            files.remove(LAST_VIEW)
+            own, decision = replace(own, last_view=None), Decision("wait", decision.why)
+        if decision.act == "join" and SST_REFUSED.exists() and (refusal := check_space(DATA)):
+            decision = Decision("wait", f"needs a full state transfer, and cannot keep its old data: {refusal}")
         if decision.act == "start" and own.is_empty and facts.store and not EMPTY.exists():
             SEED_WANTED.touch()
             seed = records.read_or(Seeding, SEED_NOTE, Seeding())
@@ -246,10 +239,13 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
         if decision.act != "wait":
             break
         publish(facts, state_from(replace(own, why=decision.why), seed))
+    SST_REFUSED.unlink(missing_ok=True)
     if decision.act == "join":
         # It is sure now that the cluster goes on with the restored data.
         running = [each for each in answers.values() if each.phase == RUNS]
         write_ended(facts.ended, own.ended | ended_by(running))
+        if own.cluster in ended_by(running):
+            OBSOLETE.touch()
         return donors(found)
     # The person may have forced it on another host.
     forced = any(each.without for each in answers.values())
@@ -266,9 +262,13 @@ def seed_words(seed: Seeding, host: str) -> str:
 
 
 def donors(found: Mapping[str, MemberState]) -> list[str]:
-    """Prefer replicas as donors; the comma at the end allows any other."""
-    free = [name for name, state in found.items() if state.role == REPLICA]
-    return [f"--wsrep-sst-donor={','.join(free)},"] if free else []
+    """Return the option that prefers replicas as donors, and rules out corrupt members if a sound one serves."""
+    sound = [name for name, state in found.items() if state.role and not state.corrupt]
+    if sound and any(state.corrupt for state in found.values()):
+        return [f"--wsrep-sst-donor={','.join(sorted(sound, key=lambda name: found[name].role != REPLICA))}"]
+    replicas = [name for name in sound if found[name].role == REPLICA]
+    # The comma at the end allows any other.
+    return [f"--wsrep-sst-donor={','.join(replicas)},"] if replicas else []
 
 
 def allow_bootstrap(*, new_uuid: bool) -> None:

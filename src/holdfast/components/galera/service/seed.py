@@ -25,7 +25,7 @@ from .restore import FORMER, get_data, mark, put_in_place, start_server
 from .restore_journal import last_restore
 from .restored_copy import ReplayError
 from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
-from .store import as_server, read_catalog
+from .store import FACTS, TOOL, as_server, read_catalog
 
 PAUSE_S = 1.0
 
@@ -94,6 +94,7 @@ def seed(facts: Facts, other_folder: str) -> None:
 def start_with(facts: Facts, job: Restore) -> None:
     """Put the data in place, and start the member. Unlike a restore it is never rolled back: there were no data."""
     put_in_place(facts, job)
+    as_server(TOOL, "datadir", FACTS, "seeded")
     mark(job, DONE)
     start_server()
     as_server("rm", "-rf", "--", str(FORMER))

@@ -18,6 +18,7 @@ from holdfast.model.site_state import Report, SiteView
 
 from . import replication
 from .accounts import REPLICATOR
+from .datadir import move_to_quarantine
 from .facts import COPIES, OPENED, Facts, read_facts
 from .replication import TIMEOUT_S, Source, disconnect, link_of, logged
 from .session import MISSING, Session, SqlError, clients, kill, quoted
@@ -148,10 +149,11 @@ def copy(member: Member, host: str, writer: Report) -> None:
         raise Failed("the other site has another database, perhaps an empty one: these data stay as they are")
     fetched = replication.fetch(member.source(host), COPIES / "other-site.sql.gz")
     disconnect(member.session)
-    if beat.site and not lineage.copying:
-        name = time.strftime("diverged-%Y%m%dT%H%M%SZ", time.gmtime()) if beat.site == member.site else "outdated"
-        replication.dump(COPIES / f"{name}.sql.gz")
-        print(f"copying the other site's data; a dump of the old ones is in {COPIES}/{name}.sql.gz")
+    if not lineage.copying:
+        # Two quarantines: data that is merely old must not push out writes that only this site has.
+        folder, dumped = COPIES / ("diverged" if beat.site == member.site else "outdated"), COPIES / "dump"
+        replication.dump(dumped / "all.sql.gz")
+        move_to_quarantine(dumped, folder)
     # Dumps take long: this site may have been put in charge meanwhile.
     if sites.view().term.site != member.site:
         member.put(LINEAGE, Lineage(copying=True))

@@ -85,3 +85,15 @@ def standby_step(site: str, term: Term, beat: Heartbeat, lineage: Lineage, write
     if lineage.source == writer.details["history"]:
         return Step.FOLLOW
     return Step.TURN if own and beat.token == writer.details["token"] else Step.COPY
+
+
+def check_restore(term: Term, beat: Heartbeat, lineage: Lineage, near: Reports, far: Reports) -> str:
+    """Return why the site in charge must not restore data with this heartbeat and lineage, or "" if it may."""
+    # A silent standby has a copy of what this site has now.
+    origins = {report.details["origin"] for report in (far or near).values()} - {""}
+    if not beat.site or origins - {beat.origin}:
+        return "the data is from before the present standby site, which could not follow it: remove that site first"
+    if leading_step(term.site, term, beat, lineage, far) in (Step.BEAT, Step.OPEN):
+        return ""
+    remedy = "choose another time" if far else "bring the other site back or give it up (site switch --lost)"
+    return f"the data is from before the last site switch, and would stay read-only: {remedy}"

@@ -83,6 +83,14 @@ NO_TABLES = Tables()
 
 
 @dataclass(frozen=True, slots=True)
+class Drift:
+    """How a server differs from the design, one phrase for each finding."""
+
+    settings: tuple[str, ...] = ()
+    accounts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class MemberState:
     """How a member is; ``phase`` is "" when it gives no answer. See also `decision.Answer`, `roles.ServerStatus`."""
 
@@ -92,6 +100,8 @@ class MemberState:
     cluster: str = ""
     position: int = -1
     ended: frozenset[str] = frozenset()
+    # What is damaged in its data.
+    corrupt: str = ""
     # While its server runs.
     state: int = 0
     members: tuple[str, ...] = ()
@@ -102,6 +112,7 @@ class MemberState:
     trouble: str = ""
     applying: str = ""
     tables: Tables = NO_TABLES
+    drift: Drift | None = None
     # While it waits for the others.
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False
@@ -120,7 +131,17 @@ class MemberState:
     def answer(self) -> Answer:
         """What `decision.py` needs of it."""
         view, cluster = LastView(*self.note) if self.note else None, self.cluster or NO_CLUSTER
-        return Answer(self.phase, cluster, self.position, view, self.without, self.why, self.ended, self.was_synced)
+        return Answer(
+            self.phase,
+            cluster,
+            self.position,
+            view,
+            self.without,
+            self.why,
+            self.ended,
+            self.was_synced,
+            self.corrupt,
+        )
 
 
 def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
@@ -134,6 +155,7 @@ def state_from(answer: Answer, seed: Seeding | None) -> MemberState:
         ended=answer.ended,
         note=(view.own, view.view, view.members) if view else None,
         was_synced=answer.was_synced,
+        corrupt=answer.corrupt,
         without=answer.without,
         seed=seed,
     )

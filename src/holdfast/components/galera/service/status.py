@@ -2,7 +2,8 @@
 
 - ``/writer``, ``/replica`` and ``/serves`` (either, at the site in charge) answer 200 when clients may be sent here
   for that, else 503; 404 while a switchover drains it.
-- ``/state`` is its `MemberState` as JSON; ``/metrics`` is for Prometheus.
+- ``/state`` is its `MemberState` as JSON; ``/metrics`` is for Prometheus. Drift is looked up only for a request
+  with the header ``Holdfast-Drift``, which version 1.0.0 ignores.
 """
 
 import json
@@ -19,13 +20,15 @@ from holdfast.host import peers, records
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
+from .corruption import Detector
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
-from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_facts
+from .drift import find_drift
+from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_damage, read_facts
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
 from .metrics import QUERY, page
 from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
-from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim
+from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim, sound_replicas
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
 from .state import DAMAGED, MemberState, Restore, sparse
 from .survey import Survey
@@ -71,7 +74,7 @@ class Member:
     """This host's member: one thread polls it, others answer for it."""
 
     def __init__(self, facts: Facts, session: Session) -> None:
-        self.facts, self.guard, self.survey = facts, Guard(facts), Survey()
+        self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters)
         self._session = session
         self._server: ServerStatus | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
@@ -79,6 +82,8 @@ class Member:
         self._served_s = self._donor_seen_s = self._donor_asked_s = time.monotonic()
         self._why = "does not run"
         self._left_out = 0
+        # While this member is corrupt: the replica that can take its clients, if there is one.
+        self.substitute = ""
         self._writing = threading.Thread()
 
     def reconcile(self) -> None:
@@ -90,10 +95,11 @@ class Member:
             self.guard.heard(server)
             self._seen_s = time.monotonic()
             if should_claim(server):
-                self._claim(server.writer)
+                self._claim(server)
             if time.monotonic() - self._counted_s > METRICS_S:
                 self._metrics = self._session.query(QUERY)
                 self._counted_s = time.monotonic()
+                self._yield_if_corrupt(server)
         except Failed as error:
             self._why = "does not run" if isinstance(error, NotRunning) else f"hangs: {error}"
             self._server, self._metrics, self._left_out = None, [], 0
@@ -122,10 +128,24 @@ class Member:
                     self._session.query(statement, timeout_s=10.0)
         return server_status(status, members, writer)
 
-    def _claim(self, former: str) -> None:
+    def _claim(self, server: ServerStatus) -> None:
         """Become the writer, unless another member was first: its change is the one that all of them make."""
-        change_writer(self._session, former, self.facts.own)
-        print(f"{former or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
+        if self._find_substitute(server):
+            return
+        change_writer(self._session, server.writer, self.facts.own)
+        print(f"{server.writer or 'nobody'} was the writer, and is not there; asked to be the next", flush=True)
+
+    def _yield_if_corrupt(self, server: ServerStatus) -> None:
+        self.substitute = self._find_substitute(server)
+        if self.substitute and server.writer == self.facts.own:
+            change_writer(self._session, self.facts.own, self.substitute)
+            print(f"this member is corrupt: {self.substitute} is the writer now", flush=True)
+
+    def _find_substitute(self, server: ServerStatus) -> str:
+        if not read_damage():
+            return ""
+        others = states(self.facts, [name for name in self.facts.others if name in server.members])
+        return min(sound_replicas(others), default="")
 
     def _rejoin(self) -> None:
         """Kill a server without a quorum that would never get one by itself; systemd starts it again."""
@@ -207,6 +227,9 @@ class Member:
             restore, ended = Restore(phase=DAMAGED, what=str(error)), frozenset()
         archived = records.read_or(Restore, ARCHIVED, Restore())
         own = replace(self._own_state(ended), restore=restore if restore.phase else None)
+        if own.phase != READY:
+            # A waiting member keeps the answer by which it decides.
+            own = replace(own, corrupt=read_damage())
         return replace(own, handed_over=archived.since, unarchived=archived.since if archived.what else None)
 
     def _own_state(self, ended: frozenset[str]) -> MemberState:
@@ -248,12 +271,16 @@ class Page(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         """Answer it."""
         if self.path == "/state":
-            self._end(200, json.dumps(sparse(self.member.state())))
+            state = self.member.state()
+            if state.phase == RUNS and "Holdfast-Drift" in self.headers:
+                state = replace(state, drift=find_drift(self.member.facts))
+            self._end(200, json.dumps(sparse(state)))
         elif self.path == "/metrics":
             self._end(200, self.member.metrics())
         else:
             role = self.member.role()
             fits = role and (self.path == f"/{role}" or (self.path == "/serves" and not self.member.is_read_only()))
+            fits = fits and (role == WRITER or not self.member.substitute)
             self._end((404 if self.member.is_leaving() else 200) if fits else 503, role)
 
     def _end(self, status: int, text: str) -> None:
@@ -276,6 +303,7 @@ def main(facts: Facts) -> None:
     server.listen((facts.members[facts.own], facts.status_port))
     member.guard.start()
     member.survey.start()
+    peers.background(Detector().watch)
     for _ in polls(FOREVER, POLL_S):
         member.reconcile()
 

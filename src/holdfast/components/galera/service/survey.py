@@ -1,17 +1,21 @@
 """Two looks at the server that may take long, in a thread of their own: what it is stuck at, and unsafe tables.
 
 The server refuses new tables that Galera cannot replicate. Older ones remain, and CREATE TABLE … SELECT gets past it.
+The same thread keeps the limit for temporary files below the free space of the data disk.
 """
 
 import math
 import re
+import shutil
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 
 from holdfast.host.errors import Failed
 from holdfast.host.peers import background
 from holdfast.host.waiting import FOREVER, polls
 
+from .facts import DATA, read_options
 from .session import Session
 from .state import NO_TABLES, Tables
 
@@ -19,6 +23,10 @@ POLL_S, TIMEOUT_S = 5.0, 60.0
 # Reading all tables opens each, so it is done only after a change of the schema, and not more often than this.
 TABLES_S = 30.0
 MOST_NAMED = 20
+# The limit for temporary files is a multiple of this, so that it seldom changes.
+TEMPORARY_STEP_BYTES = 32 * 2**20
+_TEMPORARY = """SELECT @@max_tmp_total_space_usage, VARIABLE_VALUE FROM information_schema.GLOBAL_STATUS
+    WHERE VARIABLE_NAME = 'TMP_SPACE_USED'"""
 _OWN = "TABLE_SCHEMA NOT IN ('mysql', 'information_schema', 'performance_schema', 'sys')"
 _TABLES = f"""SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE, COALESCE(TABLE_ROWS, 0) FROM information_schema.TABLES
     WHERE {_OWN} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND ENGINE IS NOT NULL ORDER BY 1, 2"""  # noqa: S608
@@ -60,12 +68,29 @@ def long_change(appliers: Collection[str]) -> str:
     return next(named, "a large change" if appliers else "")
 
 
+def limit_temporary_files(session: Session, options: Mapping[str, str]) -> None:
+    """If temporary files share the data disk, give them half of its free space. Raises Failed, OSError.
+
+    A query that needs more then fails alone, while a full disk would restart the member. ``options`` may set a limit.
+    """
+    folder = Path(options.get("tmpdir", "/tmp").strip("'").partition(":")[0])  # noqa: S108
+    # This service has a private /tmp and /var/tmp, on the same disks but without their subfolders.
+    device = next(path for path in (folder, *folder.parents) if path.exists()).stat().st_dev
+    if "max_tmp_total_space_usage" in options or device != DATA.stat().st_dev:
+        return
+    ((limit_bytes, used_bytes),) = session.rows(_TEMPORARY, TIMEOUT_S)
+    share_bytes = (shutil.disk_usage(DATA).free + int(used_bytes)) // 2
+    wanted_bytes = max(share_bytes // TEMPORARY_STEP_BYTES, 1) * TEMPORARY_STEP_BYTES
+    if wanted_bytes != int(limit_bytes):
+        session.query(f"SET GLOBAL max_tmp_total_space_usage = {wanted_bytes}", TIMEOUT_S)
+
+
 class Survey:
     """``applying``: the change at which the server has been since the look before. ``tables``: see `named`."""
 
-    def __init__(self) -> None:
+    def __init__(self, parameters: Path) -> None:
         self.applying, self.tables = "", NO_TABLES
-        self._session = Session()
+        self._session, self._parameters = Session(), parameters
         self._position = self._schema = ""
         self._appliers = set[str]()
         self._tables_s = -math.inf
@@ -78,7 +103,8 @@ class Survey:
         for _ in polls(FOREVER, POLL_S):
             try:
                 self._look()
-            except Failed:
+                limit_temporary_files(self._session, read_options(self._parameters))
+            except (Failed, OSError):
                 # It may come back with other data.
                 self.applying = self._schema = ""
 

@@ -53,9 +53,11 @@ def successor(others: Mapping[str, MemberState], target: str) -> str:
     synced = [name for name, each in others.items() if each.role == REPLICA and each.state == SYNCED]
     if target and target not in synced:
         raise Failed(f"{target} cannot take over: it is not synced with the cluster")
+    if target and others[target].corrupt:
+        raise Failed(f"{target} cannot take over: {others[target].corrupt}")
     if not synced:
         raise Failed("no other member is synced with the cluster, so none can take over")
-    return target or max(synced, key=lambda name: others[name].position)
+    return target or max(synced, key=lambda name: (not others[name].corrupt, others[name].position))
 
 
 def persistent_sessions(session: Session) -> set[str]:

@@ -1,0 +1,122 @@
+"""Detect damaged pages, and mark this member's data as corrupt.
+
+MariaDB reports damage only in its log, where an application can plant text. So such lines are mere hints, which
+``log-filter`` and a failed ``mariadb-backup`` leave in `HINTS`. The evidence is a wrong checksum on the disk, or an
+error from reading an index ourselves.
+"""
+
+import re
+import time
+from contextlib import closing, suppress
+from pathlib import Path
+
+from holdfast.host import files
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+
+from .facts import CORRUPT, DATA, HINTS
+from .session import TRANSIENT, Session, SqlError, identifier
+
+POLL_S, REREAD_S = 2.0, 0.5
+# After a scan that found nothing, the next waits this many times its duration: forged hints must not load the server.
+SCAN_PAUSE_FACTOR = 10
+PAGE_BYTES = 16384
+# The tablespace flags in page 0, and their value for uncompressed pages with full_crc32 checksums.
+_FLAGS_OFFSET, _PLAIN_FLAGS = 54, b"\0\0\0\x15"
+# In ibdata1 these hold copies of pages in any format.
+_DOUBLEWRITE_PAGES = range(64, 192)
+_CRC32C_POLYNOMIAL = 0x82F63B78
+_FILE_NAME = re.compile(r"\./+(ibdata1|undo\d+|[\w@]+/[\w@#]+\.ibd)")
+# A damaged page, a damaged root page. Not 1712, "index is corrupted": SQL alone can get an index flagged so.
+_DAMAGE_ERRORS = (1034, 1877)
+_UNREADABLE_FILE = "ERROR 1030: Got error 194 "
+_INDEXES = """SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME FROM information_schema.STATISTICS
+    WHERE INDEX_TYPE = 'BTREE' AND SEQ_IN_INDEX = 1"""
+
+
+def compute_crc32c(data: bytes) -> int:
+    """Return InnoDB's checksum. Python has only CRC-32, and innochecksum refuses the ibdata1 of a running server."""
+    checksum = 0xFFFFFFFF
+    for byte in data:
+        checksum ^= byte
+        for _ in range(8):
+            checksum = (checksum >> 1) ^ (_CRC32C_POLYNOMIAL if checksum & 1 else 0)
+    return checksum ^ 0xFFFFFFFF
+
+
+def read_page(path: Path, number: int) -> bytes:
+    """Return a page of a tablespace; b"" if there is none."""
+    with suppress(OSError), files.reading(path) as file:
+        file.seek(number * PAGE_BYTES)
+        return file.read(PAGE_BYTES)
+    return b""
+
+
+def check_page(data: Path, hint: str) -> str:
+    """Verify the checksum of the page that a hint names. Return what is damaged, or "" if nothing is proven."""
+    file_match, page_match = _FILE_NAME.search(hint), re.search(r"page (\d{1,10})", hint)
+    if not file_match:
+        return ""
+    path, number = data / file_match[1], int(page_match[1]) if page_match else 0
+    is_plain = read_page(path, 0).startswith(_PLAIN_FLAGS, _FLAGS_OFFSET)
+    if not is_plain or (path.name == "ibdata1" and number in _DOUBLEWRITE_PAGES):
+        return ""
+    page = read_page(path, number)
+    if not any(page) or compute_crc32c(page[:-4]) == int.from_bytes(page[-4:]):
+        return ""
+    # The server may have been writing it.
+    time.sleep(REREAD_S)
+    return f"page {number} of {file_match[1]} has a wrong checksum" if read_page(path, number) == page else ""
+
+
+def scan_indexes(session: Session, hints: str) -> str:
+    """Read all indexes, those of hinted tables first. Return what is damaged, or "". Raises Failed.
+
+    This finds what `check_page` cannot: zeroed pages, compressed pages, and truncated or missing files.
+    """
+    indexes = sorted(session.rows(_INDEXES, DATA_TIMEOUT_S), key=lambda row: f"{row[0]}/{row[1]}" not in hints)
+    for database, table, index in indexes:
+        # A view has no index, so an application cannot swap the table for code that raises an error.
+        source = f"{identifier(database, table)} FORCE INDEX ({identifier(index)})"
+        try:
+            session.query(f"SELECT COUNT(*) FROM {source}", DATA_TIMEOUT_S)  # noqa: S608
+        except SqlError as error:
+            if error.code in _DAMAGE_ERRORS or str(error).startswith(_UNREADABLE_FILE):
+                return f"table {database}.{table} cannot be read (error {error.code})"
+            if error.code in TRANSIENT:
+                raise
+    return ""
+
+
+class Detector:
+    """Follows up each hint once."""
+
+    def __init__(self) -> None:
+        self._checked, self._scanned = set[str](), set[str]()
+        self._next_scan_s = 0.0
+
+    def watch(self) -> None:
+        """Look for damage until the program ends. A check that fails is repeated."""
+        for _ in polls(FOREVER, POLL_S):
+            with suppress(Failed, OSError):
+                hints = {path.read_text(errors="replace") for path in HINTS.glob("*")}
+                if hints and not CORRUPT.exists() and (damage := self._find_damage(hints)):
+                    files.replace(CORRUPT, f"{damage}\n")
+                    print(f"this member is corrupt: {damage}", flush=True)
+
+    def _find_damage(self, hints: set[str]) -> str:
+        for hint in hints - self._checked:
+            if damage := check_page(DATA, hint):
+                return damage
+        self._checked, begun_s = hints, time.monotonic()
+        if hints <= self._scanned or begun_s < self._next_scan_s:
+            return ""
+        try:
+            with closing(Session()) as session:
+                if damage := scan_indexes(session, "".join(hints)):
+                    return damage
+        finally:
+            self._next_scan_s = begun_s + SCAN_PAUSE_FACTOR * (time.monotonic() - begun_s)
+        self._scanned = hints
+        return ""

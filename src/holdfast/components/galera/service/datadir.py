@@ -1,0 +1,93 @@
+"""Clear the data directory for a full state transfer (SST): galera-tool datadir FACTS transfer|rebuild|seeded
+
+transfer  an SST begins. MariaDB's script is configured to keep all tables, so an SST cannot bypass the quarantine
+rebuild   an operator has asked for a new copy, so the old one is deleted if the disk cannot hold both
+seeded    `seed.py` has replaced data that belonged to no cluster
+
+Each step may be interrupted and repeated.
+"""
+
+import sys
+from pathlib import Path
+
+from holdfast.host import disks, files, quarantine
+from holdfast.host.errors import Failed
+
+from .facts import COPIES, DATA, OBSOLETE, SST_REFUSED, UNFINISHED, read_facts
+
+# These three are relative to the data directory. It is a mount point, so nothing can be renamed out of it.
+QUARANTINE = f"{COPIES.name}/quarantine"
+# The old files are collected here, so that they enter the quarantine in one step.
+OUTGOING = f"{COPIES.name}/outgoing"
+# Exists from the moment that the old data is gone until new data is in its place.
+CLEARED = ".cleared"
+_SYSTEM_FOLDERS = ("mysql", "performance_schema", "sys", "#binlog_cache_files")
+# A joining server and its SST script are using these.
+_IN_USE = ("galera.cache", "grastate.dat", "gvwstate.dat", "sst_in_progress", "wsrep_sst.pid")
+
+
+def list_contents(data: Path) -> list[Path]:
+    """Return the server's own files and folders in a data directory."""
+    return [path for path in data.glob("[!.]*") if path.name != "lost+found"]
+
+
+def has_databases(data: Path) -> bool:
+    """Return whether a data directory has more databases than a new installation."""
+    return any(path.is_dir() and path.name not in _SYSTEM_FOLDERS for path in list_contents(data))
+
+
+def check_space(data: Path) -> str:
+    """Return why the disk cannot hold a second copy of the data, or "" if it can. Raises OSError."""
+    transferred = [path for path in list_contents(data) if path.name not in _IN_USE and path.stem != "binlog"]
+    needed_bytes = sum(map(quarantine.disk_usage_bytes, transferred))
+    reclaimable_bytes = sum(map(quarantine.disk_usage_bytes, quarantine.list_entries(data / QUARANTINE)))
+    return disks.refuses_copy(data, needed_bytes - reclaimable_bytes)
+
+
+def clear(data: Path, *, keep: bool = True) -> None:
+    """Mark a data directory as incomplete, and quarantine its contents, or delete them. Raises OSError."""
+    files.make_folder(data / UNFINISHED, 0o700)
+    outgoing = data / OUTGOING
+    # Neither an empty database nor half a transfer may push real data out of the quarantine.
+    if keep and has_databases(data) and not (data / CLEARED).exists():
+        files.make_folder(outgoing, 0o700)
+    for path in list_contents(data):
+        if path.name in _IN_USE:
+            continue
+        if outgoing.exists():
+            files.move(path, outgoing / path.name)
+        else:
+            files.remove(path)
+    if outgoing.exists():
+        move_to_quarantine(outgoing, data / QUARANTINE)
+    files.replace(data / CLEARED, "")
+
+
+def move_to_quarantine(source: Path, folder: Path) -> None:
+    """Make a directory the newest entry of the quarantine in ``folder``. Raises OSError."""
+    entry = quarantine.add_entry(folder)
+    files.move(source, entry)
+    quarantine.trim(folder, quarantine.disk_usage_bytes(entry))
+    print(f"the replaced data is kept in {entry}", flush=True)
+
+
+def main(reason: str) -> None:
+    """Act on one of the words above. Raises OSError, and NoSpaceError before anything has changed."""
+    if reason == "transfer":
+        keep = has_databases(DATA) and not OBSOLETE.exists()
+        if keep and (refusal := check_space(DATA)):
+            SST_REFUSED.touch()
+            raise quarantine.NoSpaceError(f"cannot keep the present data during a state transfer: {refusal}")
+        clear(DATA, keep=keep)
+    elif reason == "rebuild":
+        clear(DATA, keep=not check_space(DATA))
+    elif has_databases(COPIES / "former"):
+        move_to_quarantine(COPIES / "former", DATA / QUARANTINE)
+
+
+if __name__ == "__main__":
+    read_facts(sys.argv[1])
+    try:
+        main(sys.argv[2])
+    except (Failed, OSError) as error:
+        sys.exit(str(error))

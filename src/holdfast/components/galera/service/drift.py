@@ -1,0 +1,159 @@
+"""Settings and accounts that differ from the design: galera-tool drift FACTS check|reset
+
+As a program it checks or resets the settings. Accounts are only reported: one may be in use, or be evidence.
+"""
+
+import json
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
+from typing import Any
+
+from holdfast.host import commands, records
+from holdfast.host.errors import Failed, TimedOut
+
+from .accounts import REPLICATION, REPLICATOR, hashed, patterns
+from .decision import RUNS
+from .facts import USER, Facts, read_facts, read_options
+from .peers import state_of
+from .session import Disconnected, Session, quoted
+from .state import Drift
+
+MOST_NAMED = 10
+# The variables that durability, consistency, backups or encryption depend on. The option files set the first group.
+_CONFIGURED = (
+    *("innodb_flush_log_at_trx_commit", "sync_binlog", "require_secure_transport", "binlog_format"),
+    *("gtid_domain_id", "wsrep_gtid_domain_id", "wsrep_gtid_mode", "binlog_expire_logs_seconds"),
+    *("wsrep_on", "wsrep_mode", "wsrep_ignore_apply_errors", "wsrep_sst_method", "wsrep_sync_wait"),
+    *("default_storage_engine", "innodb_force_primary_key"),
+)
+_DEFAULTS = {
+    **dict.fromkeys(("innodb_doublewrite", "innodb_snapshot_isolation", "sync_frm", "autocommit"), "ON"),
+    **dict.fromkeys(("read_only", "wsrep_desync", "wsrep_dirty_reads", "log_bin_compress"), "OFF"),
+    "binlog_checksum": "CRC32",
+    "binlog_row_image": "FULL",
+}
+# With other values a minority could take writes.
+_QUORUM_OPTIONS = {"pc.ignore_sb": "false", "pc.ignore_quorum": "false", "pc.weight": "1"}
+_ADMINISTRATORS = ("root@localhost", f"{USER}@localhost")
+# It owns the view mysql.user, and is locked.
+_VIEW_OWNER = "mariadb.sys@localhost"
+_APPLICATION = re.compile(r"app(_\w+)?")
+_ACCOUNTS = "SELECT CONCAT(User, '@', Host), Priv FROM mysql.global_priv"
+# Each row is an account and something that it was granted.
+_GRANTS = """SELECT REPLACE(GRANTEE, '''', ''), PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
+    UNION SELECT CONCAT(User, '@', Host), CONCAT('access to ', Db) FROM mysql.db
+    UNION SELECT CONCAT(User, '@', Host), 'GRANT OPTION' FROM mysql.db WHERE Grant_priv = 'Y'
+    UNION SELECT REPLACE(GRANTEE, '''', ''), 'GRANT OPTION' FROM information_schema.USER_PRIVILEGES
+        WHERE IS_GRANTABLE = 'YES'
+    UNION SELECT CONCAT(User, '@', Host), CONCAT('table ', Db, '.', Table_name) FROM mysql.tables_priv
+    UNION SELECT CONCAT(User, '@', Host), CONCAT('routines of ', Db) FROM mysql.procs_priv
+    UNION SELECT CONCAT(User, '@', Host), 'PROXY' FROM mysql.proxies_priv
+    UNION SELECT CONCAT(User, '@', Host), CONCAT('role ', Role) FROM mysql.roles_mapping"""
+
+
+def compare_settings(facts: Facts, session: Session) -> dict[str, tuple[str, str]]:
+    """Return the variables that have drifted, each with its actual and its designed value. Raises Failed, OSError."""
+    options = _DEFAULTS | read_options(facts.parameters)
+    wanted = {name: options[name].strip("'") for name in (*_CONFIGURED, *_DEFAULTS)} | _QUORUM_OPTIONS
+    if facts.report:
+        # With two sites, `site.py` sets it.
+        del wanted["read_only"]
+    if "expire_logs_days" in options:
+        # Two names of one setting.
+        del wanted["binlog_expire_logs_seconds"]
+    names = ", ".join(map(quoted, (*wanted, "wsrep_provider_options")))
+    actual = {row[0]: row[1] for row in session.rows(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})")}
+    actual |= re.findall(r"(pc\.\w+) = (\w+)", actual["wsrep_provider_options"])
+    return {name: (actual[name], value) for name, value in wanted.items() if actual.get(name, value) != value}
+
+
+def describe_account(account: str, passwords: Mapping[str, list[str]]) -> tuple[set[str] | None, set[str]] | None:
+    """Return the logins (None: any) and the grants that ``user@host`` may have; None if it should not exist."""
+    user, _, host = account.rpartition("@")
+    owner, _, purpose = user.partition("-")
+    if account in _ADMINISTRATORS:
+        return {"unix_socket"}, set()
+    if account == _VIEW_OWNER:
+        return set(), {"table mysql.global_priv"}
+    if host == "%" and user in passwords:
+        grants = {f"access to {pattern}" for pattern in patterns(user)} | {f"routines of {user}"}
+        return set(map(hashed, passwords[user])), grants.union(REPLICATION.split(", ") if user == REPLICATOR else ())
+    # An import and `convert.py` use these, each confined to one database.
+    if host == "%" and (owner in passwords or _APPLICATION.fullmatch(owner)) and purpose in ("import", "trial"):
+        return None, {f"access to {patterns(user)[0]}"}
+    if host == "localhost" and user.startswith("holdfast_"):
+        return {"unix_socket"}, {f"access to {pattern}" for name in passwords for pattern in patterns(name)}
+    return None
+
+
+def is_former_application(account: str, grants: set[str]) -> bool:
+    """Return whether an account has exactly the grants of an application. It stays when that leaves the design."""
+    user, _, host = account.rpartition("@")
+    usual = {"USAGE", *(f"access to {pattern}" for pattern in patterns(user))}
+    return host == "%" and bool(_APPLICATION.fullmatch(user)) and grants == usual
+
+
+def list_logins(privileges: Mapping[str, Any]) -> set[str]:
+    """Return the password hashes and plugins by which a row of mysql.global_priv lets somebody in."""
+    logins = set()
+    for method in filter(None, (privileges, *privileges.get("auth_or", ()))):
+        plugin, secret = method.get("plugin") or "mysql_native_password", method.get("authentication_string", "")
+        logins.add(secret if plugin == "mysql_native_password" else plugin)
+    return set() if privileges.get("account_locked") else logins - {"invalid"}
+
+
+def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> Iterator[str]:
+    """Describe each user, role, login and grant that the design lacks. Raises Failed, ValueError."""
+    logins = {account: list_logins(json.loads(privileges)) for account, privileges in session.rows(_ACCOUNTS)}
+    grants = {account: set[str]() for account in logins}
+    for account, grant in session.rows(_GRANTS):
+        grants.setdefault(account, set()).add(grant)
+    for account in sorted(grants):
+        # The role of everybody cannot be dropped, only emptied.
+        allowed = (None, set[str]()) if account == "PUBLIC@" else describe_account(account, passwords)
+        if allowed is None and is_former_application(account, grants[account]):
+            continue
+        if allowed is None:
+            yield f"unknown role {account[:-1]}" if account.endswith("@") else f"unknown user {account}"
+            continue
+        allowed_logins, allowed_grants = allowed
+        if allowed_logins is not None and logins.get(account, set()) - allowed_logins:
+            yield f"{account} has another password or login method"
+        if account not in _ADMINISTRATORS and (extra := sorted(grants[account] - allowed_grants - {"USAGE"})):
+            yield f"{account} was granted {', '.join(extra[:3])}{' and more' if extra[3:] else ''}"
+
+
+def find_drift(facts: Facts) -> Drift:
+    """Compare this member's server with the design. A comparison that fails counts as drift."""
+    settings, accounts = list[str](), ["the server could not be checked"]
+    with closing(Session()) as session, suppress(Failed, OSError, ValueError, LookupError):
+        session.query("SET wsrep_sync_wait = 0")
+        changes = compare_settings(facts, session).items()
+        settings = [f"{name} is {actual or 'empty'} instead of {wanted}" for name, (actual, wanted) in changes]
+        accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts)))
+    return Drift(tuple(settings), tuple(accounts[:MOST_NAMED]))
+
+
+def main(facts: Facts, session: Session, action: str) -> None:
+    """Reset the settings that have drifted, or exit with 1 if there are any. Raises Failed, OSError."""
+    if state_of(facts, facts.own).phase != RUNS:
+        # It reads its files when it starts.
+        return
+    for name, (actual, wanted) in compare_settings(facts, session).items():
+        if action == "check":
+            sys.exit(1)
+        value = wanted if wanted.isdecimal() else quoted(wanted)
+        assignment = f"wsrep_provider_options = '{name}={wanted}'" if name in _QUORUM_OPTIONS else f"{name} = {value}"
+        session.query(f"SET GLOBAL {assignment}", timeout_s=30.0)
+        print(f"{name} was {actual}, and is {wanted} again")
+
+
+if __name__ == "__main__":
+    try:
+        with closing(Session()) as connection, suppress(Disconnected):
+            main(read_facts(sys.argv[1]), connection, sys.argv[2])
+    except (Failed, OSError) as error:
+        print(error, file=sys.stderr)
+        sys.exit(commands.TIMED_OUT if isinstance(error, TimedOut) else 1)

@@ -1,0 +1,35 @@
+"""Replace this member's data with a copy from another member: galera-tool rebuild FACTS"""
+
+import sys
+
+from holdfast.host.errors import Failed
+
+from .facts import Facts, facts_for_root
+from .peers import states
+from .restore import start_server, stop_server
+from .store import FACTS, TOOL, as_server
+
+
+def require_donor(facts: Facts) -> None:
+    """Raise Failed unless another member serves and has no known damage."""
+    if not any(state.role and not state.corrupt for state in states(facts, facts.others).values()):
+        raise Failed("no other member serves a sound copy, so this member keeps its data")
+
+
+def main(facts: Facts) -> None:
+    """Restart the server without data, which makes it ask for an SST. Raises Failed."""
+    require_donor(facts)
+    stop_server()
+    try:
+        # Stopping can take minutes.
+        require_donor(facts)
+        print(as_server(TOOL, "datadir", FACTS, "rebuild") or "the old data was not kept")
+    finally:
+        start_server()
+
+
+if __name__ == "__main__":
+    try:
+        main(facts_for_root(sys.argv[1]))
+    except Failed as error:
+        sys.exit(str(error))

@@ -1,0 +1,33 @@
+"""Refuse a restore after which the two sites could not go on: galera-tool site_restore FACTS SOCKET
+
+SOCKET leads to the restored copy, which runs beside the database.
+"""
+
+import sys
+from pathlib import Path
+from typing import Any
+
+from holdfast.host import records, sites
+from holdfast.host.errors import Failed
+
+from .facts import read_facts
+from .session import Session
+from .site import Member
+from .standby import check_restore
+
+SETTINGS = Path("/etc/mysql/site.json")
+
+
+def main(copy: Member) -> None:
+    """Raise Failed unless this site would take writes with the copy's data, and the other one would follow."""
+    view = sites.view()
+    near, far = view.reports(copy.layer, copy.near), view.reports(copy.layer, copy.far)
+    if refusal := check_restore(view.term, *copy.rows(), near, far):
+        raise Failed(f"{refusal}, or restore with --database or --table. Nothing was changed")
+
+
+if __name__ == "__main__":
+    try:
+        main(Member(read_facts(sys.argv[1]), Session(sys.argv[2]), **records.read(dict[str, Any], SETTINGS)))
+    except (Failed, OSError) as error:
+        sys.exit(str(error))
