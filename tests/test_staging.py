@@ -17,7 +17,7 @@ from holdfast.cli.run import print_lines
 from holdfast.components.staging.build import obstacle
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.host import disks
+from holdfast.host import disks, files
 from holdfast.model.member import Member
 from holdfast.model.parts import Effect, File, values_in
 from holdfast.model.restore import RecoveryTarget
@@ -226,3 +226,19 @@ def test_a_command_on_a_copy_steers_no_terminal(
 )
 def test_the_server_of_a_copy_reads_statements_as_production_does(engine: str, words: str) -> None:
     assert any(words in each.content for each in designs(engine)[1].parts[COPY] if isinstance(each, File))
+
+
+def test_nothing_is_promoted_into_a_python_environment(tmp_path: Path) -> None:
+    (tmp_path / "env").mkdir()
+    (tmp_path / "env/pyvenv.cfg").touch()
+    (conflict,) = promotion.conflicts(tmp_path, [change("env/lib/site-packages/z.pth", "", "1")], frozenset(), False)
+    assert "Python environment" in conflict
+
+
+def test_a_local_edit_is_seen_on_a_computer_without_proc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (edited := tmp_path / "a.php").write_text("mine")
+    digest = files.digest_of(edited)
+    monkeypatch.setattr(files, "Path", lambda name: Path(name.replace("/proc/", "/no-proc/")))
+    assert files.digest_of(edited) == digest
+    conflicts = promotion.conflicts(tmp_path, [change("a.php", "1", "2")], frozenset(), is_built=True)
+    assert list(conflicts) == ["a.php: you have changed it, too"]

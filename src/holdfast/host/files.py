@@ -96,7 +96,10 @@ def _only_root_writes(folder: int) -> bool:
 
 
 def _place(descriptor: int) -> str:
-    return str(Path(f"/proc/self/fd/{descriptor}").readlink()).rstrip("/")
+    # Without /proc, a refusal must not turn into "no such file".
+    with suppress(FileNotFoundError):
+        return str(Path(f"/proc/self/fd/{descriptor}").readlink()).rstrip("/")
+    return "…"
 
 
 def _refusal(link: str, target: str, owner: int) -> str:
@@ -137,7 +140,14 @@ def reading(path: Path) -> BufferedReader:
     with opened(path) as found:
         if not stat.S_ISREG(os.fstat(found).st_mode):
             raise Refused(f"{path} is no file")
-        return Path(f"/proc/self/fd/{found}").open("rb")
+        with suppress(FileNotFoundError):
+            return Path(f"/proc/self/fd/{found}").open("rb")
+        # The operator's computer may have no /proc.
+        file = os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb")
+        if not os.path.sameopenfile(found, file.fileno()):
+            file.close()
+            raise OSError(errno.ESTALE, "replaced while it was opened", str(path))
+        return file
 
 
 def digest_of(path: Path) -> str:

@@ -19,6 +19,7 @@ from holdfast.host import files, records
 from holdfast.runner.errors import RunError
 
 FILE_BYTES_MAX, ALL_BYTES_MAX = 2**28, 2**30
+VENV_MARKER = "pyvenv.cfg"
 DIGEST = re.compile("[0-9a-f]{64}")
 # What a site leaves while it runs, or updates itself.
 _LITTER = re.compile(r"(^|/)(wp-content/upgrade(-temp-backup)?/|error_log$)|\.(log|pyc)$")
@@ -80,6 +81,8 @@ def _why_not(name: str, digests: Iterable[str], size_bytes: int) -> str:
         return "it is hidden"
     if parts[-1].upper() == "HEAD":
         return "git would take its folder for a repository, and run what that says"
+    if parts[-1].lower() == VENV_MARKER:
+        return "editors would take its folder for a Python environment, and run what is in it"
     if IGNORED.intersection(parts):
         return "no release has such a folder"
     if not 0 <= size_bytes <= FILE_BYTES_MAX:
@@ -95,12 +98,19 @@ def conflicts(source: Path, wanted: Sequence[Change], private: Private, is_built
         above = [folder for folder in path.parents if folder.is_relative_to(source) and folder not in removed]
         if any(one.is_symlink() or (one.exists() and not one.is_dir()) for one in above) or path.is_symlink():
             yield f"{each.name}: there is a link or a file on its way"
+        elif any((folder / VENV_MARKER).exists() for folder in path.parents if folder.is_relative_to(source)):
+            yield f"{each.name}: that is in a Python environment, which would run it on this computer"
         elif path.is_dir() and not removed.issuperset(one for one in path.rglob("*") if not one.is_dir()):
             yield f"{each.name}: you have a folder of that name"
         elif path.is_file() and (path.stat().st_dev, path.stat().st_ino) in private:
             yield f"{each.name}: that is the cluster file, or one of its keys"
-        elif (own := files.digest_of(path)) not in (each.before, each.now) and (own or not is_built):
+        elif (own := _local_digest(path)) not in (each.before, each.now) and (own or not is_built):
             yield f"{each.name}: you have {'changed' if own else 'removed'} it, too"
+
+
+def _local_digest(path: Path) -> str:
+    """Return the SHA-256 of one of the user's files; "" only if there is none. Raises OSError."""
+    return sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
 def require_room(source: Path, wanted: Sequence[Change]) -> None:
