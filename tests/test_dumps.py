@@ -118,7 +118,8 @@ def test_every_table_has_a_primary_key(columns: bytes, key: str) -> None:
 
 
 def test_phpmyadmin_brings_keys_after_the_rows() -> None:
-    text = b"""CREATE TABLE `a` (\n  `id` int(11) NOT NULL\n) ENGINE=InnoDB;
+    text = b"""/*!40101 SET @OLD_COLLATION_CONNECTION=@@COLLATION_CONNECTION */;
+CREATE TABLE `a` (\n  `id` int(11) NOT NULL\n) ENGINE=InnoDB;
 CREATE TABLE `b` (\n  `x` int(11)\n) ENGINE=InnoDB;
 INSERT INTO `a` (`id`) VALUES\n(1),\n(2);
 ALTER TABLE `a`\n  ADD PRIMARY KEY (`id`);
@@ -157,8 +158,8 @@ def test_tables_take_their_place_at_once_and_code_is_made_there() -> None:
         b"SET a = 1;\nCREATE TABLE `a` (`x` int PRIMARY KEY);\nINSERT INTO a VALUES (1);\nINSERT INTO a VALUES (2);\n"
     )
     text += b"CREATE VIEW `v` AS SELECT 1;\n" + END
-    asked, in_place = held(mysql.load(pieces(text), "app", replace=True), {})
-    assert asked[1:5] == [CLEANED, OLD_CLEANED, "CREATE DATABASE `app-import`", "USE `app-import`"]
+    asked, in_place = held(mysql.load(pieces(text), "app-import", replace=True), {})
+    assert asked[:3] == ["DROP DATABASE `app-import`", "CREATE DATABASE `app-import`", "USE `app-import`"]
     assert "START TRANSACTION; INSERT INTO a VALUES (1); INSERT INTO a VALUES (2); COMMIT" in asked
     asked, _ = held(in_place, {b"SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <>": (("a",),)})
     assert "RENAME TABLE `app`.`a` TO `app-replaced`.`a`, `app-import`.`a` TO `app`.`a`" in asked
@@ -263,8 +264,8 @@ def test_what_was_refused_before_explains_a_failure() -> None:
     answer: Any = None
     for _ in range(20):
         ask = talk.send(answer)
-        answer = Refusal("permission denied") if ask.text.startswith(b"CREATE EXTENSION") else ()
-        if ask.text.startswith(b"CREATE TABLE"):
+        answer = Refusal("permission denied") if b"CREATE EXTENSION" in ask.text else ()
+        if b"CREATE TABLE" in ask.text:
             break
     with pytest.raises(DumpError, match=r"no type geometry\nrefused before: line 1: permission denied"):
         talk.throw(DumpError("no type geometry"))
@@ -273,7 +274,7 @@ def test_what_was_refused_before_explains_a_failure() -> None:
 def test_a_transaction_ends_only_when_all_is_loaded() -> None:
     text = b"CREATE TABLE a (x int);\nCOMMIT;\n" + DONE
     asked, in_place = held(postgres.load(pieces(text), "app", replace=True), {b"SELECT nspname": (("public",),)})
-    assert not [each for each in asked if each.startswith("COMMIT")]
+    assert not [each for each in asked if "COMMIT" in each]
     assert 'ALTER SCHEMA "public" RENAME TO "public before the import"' in asked
     asked, _ = held(in_place, {})
     assert asked == ['DROP SCHEMA "public before the import" CASCADE', "COMMIT", "ANALYZE"]

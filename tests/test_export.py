@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from clikit import Desk, a_shop
-from holdfast.components.galera.dump_loading import DUMP_COMMAND
+from holdfast.components.galera.dump_export import DUMP_COMMAND
 from holdfast.components.galera.service.facts import LARGE_PACKETS
 from holdfast.host.errors import Failed
 from holdfast.host.packing import despite_deletions
@@ -51,7 +51,7 @@ def test_a_folder_that_cannot_be_read_is_not_taken_for_empty(tmp_path: Path) -> 
 
 
 def test_mariadb_exports_rows_as_large_as_it_restores() -> None:
-    assert LARGE_PACKETS in DUMP_COMMAND[2].split()
+    assert LARGE_PACKETS in DUMP_COMMAND
 
 
 @pytest.mark.parametrize(

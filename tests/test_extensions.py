@@ -135,5 +135,6 @@ def test_rows_for_a_closed_table_of_an_extension_are_neither_loaded_nor_counted(
             return end.value
 
     end_of(end_of(dump_loading.load([text + DONE], "app", replace=False)))
-    assert [each for each in asked if each.startswith(("COPY", "INSERT"))] == ["INSERT INTO own VALUES (3)"]
+    (filling,) = (each for each in asked if "COPY" in each or "INSERT" in each)
+    assert "$INSERT INTO own VALUES (3)\n$" in filling
     assert end_of(dump_loading.count("app", ["cron.job"])) == {}

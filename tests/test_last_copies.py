@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.galera.dump_loading import read
 from holdfast.components.galera.migrations import read_stall
 from holdfast.components.galera.service.catalog import Entry, lacks_binlog
 from holdfast.components.galera.service.convert import LONGEST_NAME, OLD, beside, is_unfinished
@@ -22,12 +21,10 @@ from holdfast.components.restic.service.repository import Listing, Snapshot
 from holdfast.components.restic.service.retention import expired
 from holdfast.components.restic.service.settings import Repository, Settings
 from holdfast.model.backup_schedule import DAY_S, HOUR_S
-from holdfast.model.dump import DumpError
 from holdfast.model.probes import Output
 from holdfast.model.warnings import Code
 
 NOW, KEEP_S = 1000 * DAY_S, 7 * DAY_S
-END = b"-- Dump completed\n"
 
 
 def made(name: str, age_s: float, **more: object) -> Snapshot:
@@ -116,21 +113,6 @@ def test_the_latest_state_is_not_one_before_a_gap() -> None:
     later = replace(base, id="2", full=False, begun=50, after=20, upto=30)
     assert lacks_binlog([base, later], base, RecoveryTarget("h"), 5)
     assert not lacks_binlog([base], base, RecoveryTarget("h"), 5)
-
-
-@pytest.mark.parametrize(
-    "statement",
-    [
-        "DROP TABLE app.orders",
-        "DROP TABLE IF EXISTS `a`, `app`.`orders`",
-        "TRUNCATE app . orders",
-        "DELETE FROM app.t",
-    ],
-)
-def test_a_dump_cannot_name_the_live_database(statement: str) -> None:
-    with pytest.raises(DumpError, match="line 1 names a database"):
-        read([statement.encode() + b";\n" + END])
-    assert read([b"INSERT INTO t VALUES (1.5, 'a.b');\nINSERT INTO t SELECT 1.5;\n" + END]).rows == {"t": 2}
 
 
 def test_tables_with_long_names_keep_apart_when_they_are_converted() -> None:

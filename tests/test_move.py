@@ -283,14 +283,22 @@ def test_backups_of_the_old_site_are_not_published_again() -> None:
 
 def test_nothing_is_copied_that_git_or_an_editor_would_run() -> None:
     kept = (".htaccess", ".gitignore", ".well-known/a", "a/.vite/manifest.json", "head/head.php")
-    tools = (".git/config", ".git/HEAD", "a/.GIT", "b/HEAD", ".vscode/tasks.json")
+    tools = (
+        ".git/config",
+        ".git/HEAD",
+        "a/.GIT",
+        "b/HEAD",
+        ".vscode/tasks.json",
+        ".mise.toml",
+        "a/.husky/pre-commit",
+    )
     site = wordpress.OldSite(Path(), (*kept, *tools), (), "", {})
-    assert (site.code, site.tools) == (kept, (".git", ".vscode", "a/.GIT", "b/HEAD"))
+    assert (site.code, site.tools) == (kept, (".git", ".mise.toml", ".vscode", "a/.GIT", "a/.husky", "b/HEAD"))
 
 
 def test_data_that_came_while_the_question_waited_is_not_replaced(desk: Desk) -> None:
     desk.holdfast("move", "old", "old.sql.gz")
-    seen = [Present("", (), False), Present("database app has 12 tables", (), False)]
+    seen = [Present("", ()), Present("database app has 12 tables", ())]
     desk.monkeypatch.setattr("holdfast.cli.import_._look", AsyncMock(side_effect=seen))
     assert "has got data meanwhile" in desk.holdfast("import", "old.sql.gz", "--replace", answer="y")[2]
 

@@ -14,8 +14,7 @@ from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions
 from holdfast.moving.database import Database, database_of, has_database
-from holdfast.moving.export import DUMP_FILE, FILES_FILE, compressed, pack_command
-from holdfast.moving.source import InputFile
+from holdfast.moving.export import DUMP_FILE, FILES_FILE, compressed, make_portable, pack_command
 from holdfast.moving.uploads import size_of, upload_folders
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
@@ -59,7 +58,7 @@ def _dump(cluster: Cluster, database: Database, target: Path) -> None:
     leaders = [member.host for member, each in readings if member.component == component and each.role in roles]
     say(f"dumping database {database.name}")
     asyncio.run(_download(cluster, dict.fromkeys(leaders, (*database.terms.dump_command, database.name)), target))
-    rows = database.dumps.read(InputFile(target).pieces()).rows
+    rows = make_portable(database.dumps, target).rows
     say(f"{target.name}: {counted(len(rows), 'table')}, {counted(sum(rows.values()), 'row')}")
 
 

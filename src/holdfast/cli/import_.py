@@ -3,8 +3,8 @@
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -29,11 +29,12 @@ from holdfast.cli.progress import Progress
 from holdfast.cli.terminal import YesOption, confirm, say, show, under_way
 from holdfast.design.design import Design
 from holdfast.design.planning.reading import load_answers
-from holdfast.model.dump import Contents, DumpError
+from holdfast.model.dump import Contents
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions
 from holdfast.model.terms import HttpTerms
 from holdfast.moving.database import (
+    Access,
     Database,
     Loaded,
     contents_of,
@@ -41,7 +42,6 @@ from holdfast.moving.database import (
     database_of,
     has_database,
     load,
-    open_session,
     require_room,
 )
 from holdfast.moving.source import InputFile
@@ -68,12 +68,10 @@ from holdfast.runner.vault import FOLDER
 from holdfast.views.description.move import move_plan
 from holdfast.views.moving import arrival_lines, contents_words, pace_words
 from holdfast.views.report.markdown import folded
-from holdfast.views.text import counted, listed
-from holdfast.wire.base import WireError
-from holdfast.wire.sql import BulkSession
+from holdfast.views.text import clean, counted, listed
 
 COMMAND = "import"
-SHOW_S, CLEAN_S = 0.5, 20.0
+SHOW_S = 0.5
 ALL_OR_NOTHING = (
     "the dump and each folder were imported completely or not at all; run the same command to start again"
 )
@@ -99,11 +97,11 @@ class Files:
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """What an import would replace, in words. ``blocks``: queries on those tables would wait for it."""
+    """What an import would replace, in words. ``lacking``: the tables and views that the dump does not have."""
 
     tables: str
     folders: tuple[str, ...]
-    blocks: bool
+    lacking: tuple[str, ...] = ()
 
     @property
     def words(self) -> tuple[str, ...]:
@@ -169,6 +167,7 @@ def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files
         raise UsageError("\n".join((*there.words, "nothing was changed; --replace overwrites all of this")))
     for each in there.words:
         say(f"{each}: they will be deleted")
+    _name_lacking(there)
     confirm(f"Import this into {layer} of cluster {design.spec.name}?", yes)
     # Nothing is locked while the question waits.
     if not yes and len(asyncio.run(_look(cluster, data, files)).words) > len(there.words):
@@ -220,13 +219,17 @@ def _try(file: Path, design: Design, data: Data | None, files: Sequence[Files]) 
     there = asyncio.run(_look(cluster, data, files))
     for each in there.words:
         say(f"{each}: the import needs --replace")
-    if data and there.blocks:
-        say("the dump was not tried: queries on the present tables would have to wait for it")
-    elif data:
+    _name_lacking(there)
+    if data:
         with under_way("the application's data was not changed"):
             loaded = asyncio.run(_bring_data(cluster, data, bool(there.tables), trial=True)).loaded
         _tell(data, Arrived(loaded))
         say("the database took the whole dump in a trial, which is removed again")
+
+
+def _name_lacking(present: Present) -> None:
+    if present.lacking:
+        say(f"not in the dump, so --replace deletes them and nothing takes their place: {', '.join(present.lacking)}")
 
 
 def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
@@ -298,19 +301,14 @@ def _pace(what: str, all_bytes: int) -> Iterator[Callable[[int], None]]:
         progress.end()
 
 
-@asynccontextmanager
-async def _session(cluster: Cluster, fleet: Fleet, database: Database) -> AsyncIterator[BulkSession]:
+def _access(cluster: Cluster, fleet: Fleet, database: Database) -> Access:
     password = cluster.vault.values_for(cluster.design, authority.now())[database.terms.secret(database.name)]
-    session = await open_session(fleet, database, password, authority_file(cluster.file))
-    try:
-        yield session
-    finally:
-        await session.close()
+    return Access(fleet, database, password, authority_file(cluster.file))
 
 
 async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> Present:
     """Return what would be replaced. Raises DumpError or RunError when the new does not fit beside it."""
-    tables, folders, blocks = "", list[str](), False
+    tables, folders, lacking = "", list[str](), list[str]()
     async with cluster.undisturbed(COMMAND) as fleet:
         # An older folder may take a site for closed that a colleague has opened.
         stamps = (each["stamp"] for each in (await state.listings(fleet)).values())
@@ -318,11 +316,13 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
         if data:
             database = data.database
             await require_room(fleet, database, data.contents.size_bytes)
-            async with _session(cluster, fleet, database) as session:
+            async with _access(cluster, fleet, database).as_application() as session:
                 if names := await converse(session, database.dumps.present(database.name)):
                     which = f"{counted(len(names), 'table')} of {database.layer} ({listed(names)})"
                     tables = f"database {database.name} has {which}"
-                    blocks = await converse(session, database.dumps.blocks()) if database.dumps.blocks else False
+                    # A dump may quote names that need no quotes.
+                    dumped = {name.replace('"', "") for name in (*data.contents.rows, *data.contents.views)}
+                    lacking = [clean(name) for name in names if name.replace('"', "") not in dumped]
         for one in files:
             # Room first: looking writes a mark, which a full disk would refuse with a less helpful error.
             for place in (each for each in one.places if each.member.host in fleet.wires):
@@ -330,7 +330,7 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
             for place, size in (await look(fleet, one.places)).items():
                 if size.files:
                     folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
-    return Present(tables, tuple(folders), blocks)
+    return Present(tables, tuple(folders), tuple(lacking))
 
 
 def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
@@ -345,25 +345,10 @@ def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> No
 async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool = False) -> Arrived:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s = time.monotonic()
-        try:
-            with _pace("loading the dump", data.dump.stat().st_size) as heard:
-                async with _session(cluster, fleet, data.database) as session:
-                    source = InputFile(data.dump, heard)
-                    loaded = await load(session, source, data.database, data.contents.rows, replace, trial)
-        except BaseException:
-            await _clean(cluster, fleet, data.database)
-            raise
-        if trial:
-            await _clean(cluster, fleet, data.database)
+        with _pace("loading the dump", data.dump.stat().st_size) as heard:
+            access = _access(cluster, fleet, data.database)
+            loaded = await load(access, InputFile(data.dump, heard), data.contents.rows, replace, trial)
     return Arrived(loaded, dump_s=data.read_s + time.monotonic() - begun_s)
-
-
-async def _clean(cluster: Cluster, fleet: Fleet, database: Database) -> None:
-    if clean := database.dumps.clean:
-        # Without the database it stays until the next import, and only takes room.
-        with suppress(WireError, DumpError, TimeoutError):
-            async with asyncio.timeout(CLEAN_S), _session(cluster, fleet, database) as session:
-                await converse(session, clean(database.name))
 
 
 async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:

@@ -190,7 +190,7 @@ def _copy(site: OldSite, origin: Origin, source: Path) -> None:
     if site.backups:
         say(f"left out, as they look like backups; copy real downloads into {source}/: {listed(site.backups)}")
     if site.tools:
-        say(f"left out, as git or an editor would run what they say: {listed(site.tools)}")
+        say(f"left out, as your tools might run them; copy what the site needs into {source}/: {listed(site.tools)}")
     if wordpress.OBJECT_CACHE in site.names:
         say(f"left out, as it needs the old server's cache: {wordpress.OBJECT_CACHE}")
     if wordpress.PATIENT_DATABASE in site.names:

@@ -14,6 +14,11 @@ from holdfast.model.errors import KnownError
 T = TypeVar("T")
 # So much is sent at once; in a cluster that copies transactions as a whole it is also the size of one.
 BATCH_BYTES = 2**20
+# Neither engine takes a longer statement or row. Without a limit, a small compressed file could fill all memory.
+STATEMENT_BYTES_MAX = 2**30
+# Follows an application's account in the name of the account and the database in which a dump is tried.
+TRIAL = "-trial"
+TRUNCATED = "the dump has no end: its last lines are missing. Make it again, or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
 # Tells whether a column takes a text whole. Dumps switch strict mode off, so a longer one is cut without a word.
@@ -67,12 +72,13 @@ class Contents:
     """What a dump has, as it is read. ``rows``: how many, by table. ``changed``: what is not loaded as it is written.
 
     ``changed`` has the things that a sentence is true of: ``{"became InnoDB tables": {"orders": None}}``.
-    ``size_bytes``: of the file, unpacked.
+    ``size_bytes``: of the file, unpacked. ``views``: their names, written like those of tables.
     """
 
     rows: dict[str, int] = field(default_factory=dict)
     changed: dict[str, dict[str, None]] = field(default_factory=dict)
     size_bytes: int = 0
+    views: set[str] = field(default_factory=set)
 
     def note(self, sentence: str, thing: str) -> None:
         """Remember that something is not loaded as it is written."""
@@ -85,19 +91,25 @@ class Contents:
 
 @dataclass(frozen=True, slots=True)
 class Dumps:
-    """How dumps come into a database of an engine. All that is asked is asked as the application that owns it.
+    """How dumps come into a database of an engine.
+
+    ``load`` and ``count`` get the database of their session. That is the application's own, or one that belongs to a
+    temporary account of the same name: a trial's, or the one that ``beside`` names. The rest runs as the application.
 
     - ``known``: whether a dump is one of its own, by its first bytes; ``takes``: what that is, in words.
     - ``export``: the command that prints one on the old server.
     - ``read``: what is in a whole dump. Raises DumpError.
-    - ``present``: the tables that are there now.
+    - ``portable``: turns the output of `SqlTerms.dump_command` into an export that no client finds a command in;
+      None if it is one already. Raises DumpError.
+    - ``present``: the tables and views that are there now. Raises DumpError if they could not be replaced.
+    - ``server_address``: a query for the address of the member that a session has reached.
     - ``load(dump, database, replace)``: loads it where nobody sees it, and returns the talk that puts it in place: a
       short one, that nobody should interrupt. Until then all is as it was. That one returns what the database would
       not take, though the dump can do without. Raises DumpError.
     - ``clean(database)``: removes what a load left that did not end; None when nothing is left.
     - ``count(database, tables)``: how many rows a load has brought, asked before it is in place; None for no table.
       Tables that ``load`` leaves out on purpose are absent.
-    - ``blocks``: whether a load that replaces would keep the application's queries waiting; None if it never does.
+    - ``beside(database)``: where a real import is loaded; None for a transaction in the application's database.
     - ``texts(dump, table)``: the texts in the rows of a table. ``editing``: a ``load`` that changes texts on the way.
     """
 
@@ -105,11 +117,13 @@ class Dumps:
     takes: str
     export: str
     read: Callable[[Iterable[bytes]], Contents]
+    portable: Callable[[Iterable[bytes]], Iterator[bytes] | None]
+    server_address: bytes
     present: Callable[[str], Talk[tuple[str, ...]]]
     load: Load
     count: Callable[[str, Iterable[str]], Talk[Mapping[str, int | None]]]
     clean: Callable[[str], Talk[None]] | None = None
-    blocks: Callable[[], Talk[bool]] | None = None
+    beside: Callable[[str], str] | None = None
     texts: Callable[[Iterable[bytes], str], Iterator[bytes]] | None = None
     editing: Callable[[Edit], Load] | None = None
 
@@ -148,16 +162,22 @@ class Text:
     """
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
-        self._pieces: Iterator[bytes] = iter(pieces)
+        self._pieces: Iterator[bytes] = filter(None, pieces)
         self.buffer, self.at, self.line = b"", 0, 1
 
     def __len__(self) -> int:
         return len(self.buffer) - self.at
 
     def more(self) -> bool:
-        """Add to what is there, as much again, so that a long text is not copied often. False at its end."""
+        """Add to what is there, as much again, so that a long text is not copied often. False at its end.
+
+        Raises DumpError beyond `STATEMENT_BYTES_MAX`.
+        """
+        if len(self) > STATEMENT_BYTES_MAX:
+            raise DumpError(f"what begins on line {self.line} is longer than a database takes: the dump is damaged")
+        wanted_bytes = min(len(self), STATEMENT_BYTES_MAX - len(self))
         found, size = [self.buffer[self.at :]], 0
-        while size <= len(self) and (piece := next(self._pieces, b"")):
+        while size <= wanted_bytes and (piece := next(self._pieces, b"")):
             found.append(piece)
             size += len(piece)
         self.buffer, self.at = b"".join(found), 0
@@ -166,7 +186,7 @@ class Text:
     def take(self, size: int) -> bytes:
         """Take so many bytes away."""
         taken = self.buffer[self.at : self.at + size]
-        self.at += size
+        self.at += len(taken)
         self.line += taken.count(b"\n")
         return taken
 

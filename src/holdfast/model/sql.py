@@ -97,7 +97,9 @@ class SqlTerms(Terms):
     - ``account``: a database and its owner that are always there, for clients that are no application of the file.
       An application has a database and a user of its own. ``secrets``: below it are the passwords, by user.
     - ``dialect``: how drills speak to it. ``dumps``: how `holdfast import` brings some into it; None: it cannot.
-    - ``dump_command``: run by root on the leader's host, with a database's name; prints SQL that any hoster takes.
+    - ``dump_command``: run by root on the leader's host, with a database's name; prints it as SQL.
+    - ``import_account``: run by root on a member's host. ``create NAME`` makes a temporary account that reaches only
+      a database of that name, with the password from stdin; ``drop NAME`` removes it, and a trial's database.
     - ``max_sessions``: how many a server takes at a time.
     - ``migrations``: None when its data cannot say which release prepared them.
     - ``relay``: the program that encrypts for clients without TLS; see `host/relay.py`.
@@ -117,6 +119,7 @@ class SqlTerms(Terms):
     relay: str
     dumps: Dumps | None = None
     dump_command: tuple[str, ...] = ()
+    import_account: tuple[str, ...] = ()
     migrations: Migrations | None = None
     max_sessions: int = 100
     all_write: bool = False

@@ -1,16 +1,21 @@
-"""A dump comes into the database of an application, asked as that application itself: it can be nobody else there."""
+"""A dump comes into the database of an application.
+
+A dump is untrusted code. It is tried by a temporary account that cannot reach the application's data. A real import
+uses such an account too, or else a transaction of the application's that the dump cannot end.
+"""
 
 import asyncio
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
-from dataclasses import dataclass, replace
+import secrets
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
 from holdfast.design.design import Design
 from holdfast.design.layout import data_of
-from holdfast.model.dump import Answer, Ask, Contents, DumpError, Dumps, Refusal, Talk
+from holdfast.model.dump import TRIAL, Answer, Ask, Contents, DumpError, Dumps, Refusal, Talk
 from holdfast.model.errors import UsageError
 from holdfast.model.sql import SqlTerms
 from holdfast.model.terms import LocalSqlTerms
@@ -22,7 +27,7 @@ from holdfast.wire.drivers import OPENERS
 from holdfast.wire.sql import BulkSession, SqlAddress
 
 T = TypeVar("T")
-LOGIN_TIMEOUT_S = 20.0
+LOGIN_TIMEOUT_S, CLEAN_TIMEOUT_S, ACCOUNT_TIMEOUT_S = 20.0, 20.0, 600.0
 # An estimate: the tables are as large as their dump; so are their indexes, and the log with its archive on that disk.
 ROOM_PER_DUMP_BYTE = 3
 AS_BEFORE = "No data was changed: run the same command again"
@@ -42,7 +47,7 @@ class Loaded:
 class Database:
     """Where an application has its data: the layer, the way there from its hosts, its name, which is its owner's.
 
-    ``folders``: where each host of the layer keeps the data.
+    ``folders``: where each host of the layer keeps the data. ``servers``: the host and port of each, by its address.
     """
 
     layer: str
@@ -52,6 +57,7 @@ class Database:
     terms: SqlTerms
     dumps: Dumps
     folders: Mapping[str, str]
+    servers: Mapping[str, tuple[str, int]]
 
 
 def has_database(design: Design, application: str) -> bool:
@@ -72,7 +78,11 @@ def database_of(design: Design, application: str) -> Database:
         raise UsageError(f"layer {layer} cannot import dumps")
     hosts = tuple(member.host for member in members)
     folders = {each.server.host: folder for each in servers for folder in data_of(design, each.server)}
-    return Database(layer, hosts, routes[0].offer.port, servers[0].need.account, terms, terms.dumps, folders)
+    # Of both sites: either may be in charge.
+    server_hosts = (design.contexts[member].host for member in design.of(servers[0].server.component))
+    addresses = {host.address: (host.name, servers[0].offer.port) for host in server_hosts}
+    account = servers[0].need.account
+    return Database(layer, hosts, routes[0].offer.port, account, terms, terms.dumps, folders, addresses)
 
 
 def contents_of(source: InputFile, database: Database) -> Contents:
@@ -123,6 +133,69 @@ async def open_session(fleet: Fleet, database: Database, password: str, ca: Path
     raise WireError("\n".join((*reasons, "cannot connect to the database: see holdfast status")))
 
 
+@dataclass(frozen=True, slots=True)
+class Access:
+    """Opens sessions for an import. ``password``: the application's. ``ca``: the file with the cluster's CA."""
+
+    fleet: Fleet
+    database: Database
+    password: str = field(repr=False)
+    ca: Path
+
+    @asynccontextmanager
+    async def as_application(self) -> AsyncIterator[BulkSession]:
+        """Yield a session of the application on the leader. Raises WireError."""
+        async with _closing(await open_session(self.fleet, self.database, self.password, self.ca)) as session:
+            yield session
+
+    @asynccontextmanager
+    async def as_temporary_account(self, name: str) -> AsyncIterator[BulkSession]:
+        """Yield a session on the leader that reaches only the database ``name``. Raises WireError, DumpError."""
+        async with self.as_application() as session:
+            address = await converse(session, _server_address(self.database.dumps))
+        host, port = self.database.servers[address]
+        if host not in self.fleet.wires:
+            raise WireError(f"{host} leads the database, and does not answer. {AS_BEFORE}")
+        wire, terms, password = self.fleet.wires[host], self.database.terms, secrets.token_hex(24)
+        advice = f"{AS_BEFORE}; after an update of Holdfast, run holdfast apply first"
+        try:
+            created = await wire.run((*terms.import_account, "create", name), password.encode(), ACCOUNT_TIMEOUT_S)
+            if created.exit_code:
+                reason = created.stderr.strip().rpartition("\n")[2]
+                raise DumpError(f"{host} cannot create the account {name}: {reason}. {advice}")
+            # Not through a router: the account may exist on this member only.
+            login = SqlAddress(await wire.forward(port, address), name, name, password, self.ca)
+            async with _closing(await OPENERS[terms.dialect.driver](login, LOGIN_TIMEOUT_S)) as session:
+                yield session
+        except NotSentError as error:
+            raise WireError(f"{name} cannot log in on {host}: {error}. {advice}") from error
+        finally:
+            await self._drop_account(name)
+
+    async def _drop_account(self, name: str) -> None:
+        """Ask every member, as the leader may have changed. What stays behind goes with the next import."""
+        argv = (*self.database.terms.import_account, "drop", name)
+        wires = (self.fleet.wires[host] for host, _ in self.database.servers.values() if host in self.fleet.wires)
+        await asyncio.gather(*(wire.run(argv, timeout_s=ACCOUNT_TIMEOUT_S) for wire in wires), return_exceptions=True)
+
+
+@asynccontextmanager
+async def _closing(session: BulkSession) -> AsyncIterator[BulkSession]:
+    try:
+        yield session
+    except BaseException:
+        session.hang_up()
+        raise
+    finally:
+        await session.close()
+
+
+def _server_address(dumps: Dumps) -> Talk[str]:
+    rows = yield Ask(dumps.server_address)
+    assert not isinstance(rows, Refusal)
+    return str(rows[0][0])
+
+
 async def converse(session: BulkSession, talk: Talk[T], when_lost: str = AS_BEFORE) -> T:
     """Run what a talk asks for, and return its end. Raises DumpError for what the database refuses.
 
@@ -154,20 +227,43 @@ def _place(ask: Ask) -> str:
     return f"line {ask.line}{table}: " if ask.line else ""
 
 
-async def load(
-    session: BulkSession, source: InputFile, database: Database, tables: Iterable[str], replace: bool, trial: bool
-) -> Loaded:
-    """Load a dump: all of it, or nothing. A ``trial`` is never put in place; `Dumps.clean` removes what it leaves."""
-    try:
-        in_place = await converse(session, database.dumps.load(source.pieces(), database.name, replace))
+async def load(access: Access, source: InputFile, tables: Iterable[str], replace: bool, trial: bool) -> Loaded:
+    """Load a dump: all of it, or nothing. A ``trial`` is never put in place. Raises DumpError, WireError."""
+    dumps, name = access.database.dumps, access.database.name
+
+    async def fill(session: BulkSession, target: str) -> tuple[Talk[tuple[str, ...]], Mapping[str, int | None]]:
+        in_place = await converse(session, dumps.load(source.pieces(), target, replace))
         # Now, while no application can see the tables and write to them.
-        rows = await converse(session, database.dumps.count(database.name, tables))
-    except BaseException:
-        session.hang_up()
-        raise
+        return in_place, await converse(session, dumps.count(target, tables))
+
     if trial:
-        session.hang_up()
+        async with access.as_temporary_account(name + TRIAL) as session:
+            _, rows = await fill(session, name + TRIAL)
         return Loaded(rows)
+    if not dumps.beside:
+        async with access.as_application() as session:
+            return await _put_in_place(session, *await fill(session, name))
+    try:
+        async with access.as_temporary_account(dumps.beside(name)) as session:
+            in_place, rows = await fill(session, dumps.beside(name))
+        async with access.as_application() as session:
+            return await _put_in_place(session, in_place, rows)
+    except BaseException:
+        await _clean(access)
+        raise
+
+
+async def _clean(access: Access) -> None:
+    if clean := access.database.dumps.clean:
+        # Without the database it stays until the next import, and only takes space.
+        with suppress(WireError, DumpError, TimeoutError):
+            async with asyncio.timeout(CLEAN_TIMEOUT_S), access.as_application() as session:
+                await converse(session, clean(access.database.name))
+
+
+async def _put_in_place(
+    session: BulkSession, in_place: Talk[tuple[str, ...]], rows: Mapping[str, int | None]
+) -> Loaded:
     ending = asyncio.create_task(converse(session, in_place, DOUBTFUL))
     try:
         return Loaded(rows, await asyncio.shield(ending))

@@ -1,8 +1,13 @@
 """An application's data on its way out: what the engines' own tools print on the servers, compressed there."""
 
 import base64
+import gzip
 from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
 
+from holdfast.host import files
+from holdfast.model.dump import Contents, Dumps
+from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import UploadFolder
 from holdfast.wire.base import Wire, once
 
@@ -19,6 +24,14 @@ tar -cf - --hard-dereference --warning=no-file-changed --exclude=.released --exc
 def pack_command(place: UploadFolder, folders: Sequence[str]) -> tuple[str, ...]:
     """Return the command that prints a tar archive of an application's folders, each under its own path."""
     return place.command(("sh", "-c", _PACK, "export", *(f"{each}/." for each in folders)))
+
+
+def make_portable(dumps: Dumps, path: Path) -> Contents:
+    """Turn a downloaded dump into the export, and return what it has. Raises DumpError if unsafe or truncated."""
+    if rewritten := dumps.portable(InputFile(path).pieces()):
+        with files.replacing(path) as file, gzip.open(file, "wb", compresslevel=1) as packed:
+            packed.writelines(rewritten)
+    return dumps.read(InputFile(path).pieces())
 
 
 async def compressed(wire: Wire, command: Sequence[str]) -> AsyncIterator[bytes]:

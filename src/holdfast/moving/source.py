@@ -16,7 +16,8 @@ from typing import IO, Any
 from holdfast.model.dump import DumpError
 
 PIECE_BYTES = 256 * 1024
-_DAMAGED = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile)
+ZIP_MAGIC = b"PK\x03\x04"
+DAMAGED = (EOFError, lzma.LZMAError, zlib.error, gzip.BadGzipFile, zipfile.BadZipFile)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +31,11 @@ class InputFile:
         """Yield the content from its beginning. Raises DumpError for a file that is damaged or cut off."""
         with self.path.open("rb", buffering=0) as file:
             try:
-                with _unpacked(file) as content:
+                with unpacked(file) as content:
                     while piece := content.read(PIECE_BYTES):
                         self.heard(os.lseek(file.fileno(), 0, os.SEEK_CUR))
                         yield piece
-            except _DAMAGED as error:
+            except DAMAGED as error:
                 raise DumpError(f"{self.path} is damaged or truncated ({error}): copy it again") from error
 
     def begin(self) -> bytes:
@@ -42,7 +43,7 @@ class InputFile:
         return next(self.pieces(), b"")
 
 
-def _unpacked(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
+def unpacked(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
     """Return the content of a file, whatever packed it."""
     begin = file.read(8)
     file.seek(0)
@@ -53,8 +54,21 @@ def _unpacked(file: IO[bytes]) -> AbstractContextManager[IO[bytes]]:
 
 
 @contextmanager
-def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
+def open_zip(file: IO[bytes]) -> Iterator[zipfile.ZipFile]:
+    """Yield a zip archive that is complete and can be unpacked in bounded memory. Raises DumpError, BadZipFile."""
     with zipfile.ZipFile(file) as archive:
+        members = archive.infolist()
+        if all(member.header_offset for member in members):
+            raise zipfile.BadZipFile("it ends with the index of another archive, which is one of its files")
+        # Python sets no limit to what one piece becomes with the other methods.
+        if any(member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for member in members):
+            raise DumpError("the zip archive is not compressed with deflate: unpack it first")
+        yield archive
+
+
+@contextmanager
+def _only_member(file: IO[bytes]) -> Iterator[IO[bytes]]:
+    with open_zip(file) as archive:
         # Some systems put notes of their own beside.
         names = [each for each in archive.namelist() if not each.endswith("/") and not each.startswith("__MACOSX/")]
         if len(names) != 1:
@@ -85,6 +99,6 @@ _OPENERS: Mapping[bytes, Callable[[IO[bytes]], AbstractContextManager[Any]]] = {
     b"\x1f\x8b": gzip.open,
     b"\xfd7zXZ": lzma.open,
     b"BZh": bz2.open,
-    b"PK\x03\x04": _only_member,
+    ZIP_MAGIC: _only_member,
     b"\x28\xb5\x2f\xfd": _by_program,
 }

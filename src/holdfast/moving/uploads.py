@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import IO
+from typing import IO, Self
 
 from holdfast.design.design import Design
 from holdfast.model.dump import DumpError
@@ -18,7 +18,7 @@ from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.spec import SiteOptions
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
-from holdfast.moving.source import PIECE_BYTES
+from holdfast.moving.source import DAMAGED, PIECE_BYTES, ZIP_MAGIC, open_zip, unpacked
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError
 
@@ -27,6 +27,7 @@ Skip = Callable[[str], None]
 # The parts of each file's name, and its size.
 Listing = list[tuple[list[str], int]]
 _BLOCK = tarfile.BLOCKSIZE
+_HEADER_BYTES_MAX = 2**24
 # An empty file at the end of what is sent: tar takes an archive that ends between two files for a whole one.
 _LAST = ".import-last"
 # All of it runs as the application itself. $1: the folder, $2: a mark, $3: the host.
@@ -194,18 +195,42 @@ def uploads(old: OldUploads) -> Iterator[Iterator[Upload]]:
         yield (replace(each, name="/".join(_parts(each.name)[len(old.prefix) :])) for each in own)
 
 
+class _Header(tarfile.TarInfo):
+    """`tarfile` takes a missing or damaged header for the archive's end, and reads names of any size into memory."""
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
+        try:
+            return super().fromtarfile(archive)
+        except tarfile.HeaderError as error:
+            if isinstance(error, tarfile.EOFHeaderError):  # type: ignore[attr-defined]
+                raise
+            raise tarfile.ReadError(str(error)) from error
+
+    def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        if not self.isfile() and self.size > _HEADER_BYTES_MAX:
+            raise tarfile.ReadError(f"a header has {self.size:,} bytes")
+        return super()._proc_member(archive)  # type: ignore[misc, no-any-return]
+
+
 @contextmanager
 def _entries(path: Path, skip: Skip) -> Iterator[Iterator[Upload]]:
+    if path.is_dir():
+        yield _of_folder(path, skip)
+        return
     try:
-        if path.is_dir():
-            yield _of_folder(path, skip)
-        elif zipfile.is_zipfile(path):
-            with zipfile.ZipFile(path) as archive:
-                yield _of_zip(archive, skip)
-        else:
-            with tarfile.open(path, "r|*") as stream:
-                yield _of_tar(stream, skip)
-    except (tarfile.TarError, zipfile.BadZipFile, EOFError) as error:
+        with path.open("rb", buffering=0) as file:
+            # Not by its end, as `zipfile.is_zipfile` does: the last file of a tar archive may be a zip archive.
+            if os.pread(file.fileno(), len(ZIP_MAGIC), 0) == ZIP_MAGIC:
+                with open_zip(file) as archive:
+                    yield _of_zip(archive, skip)
+            else:
+                with unpacked(file) as content, tarfile.open(fileobj=content, mode="r|", tarinfo=_Header) as stream:
+                    yield _of_tar(stream, skip)
+                    # The checksum of a compressed file is at its very end.
+                    while content.read(PIECE_BYTES):
+                        pass
+    except (tarfile.TarError, *DAMAGED) as error:
         raise DumpError(f"{path} is not a folder, tar or zip archive, or it is truncated ({error})") from error
 
 

@@ -34,8 +34,10 @@ BY_HAND = "docs/how-to/move-in.md shows how to move it step by step"
 _EXAMPLE = Path(__file__).parents[1] / "demo-files/wordpress"
 # Where WordPress and its plugins write the path of the site.
 _SETTINGS = re.compile(r"(wp-content/)?[^/]+\.php|(.*/)?(\.htaccess|\.user\.ini|php\.ini)")
-# Git, editors and shells run what these say, on the operator's computer. With HEAD, any folder can be a repository.
-_TOOLS = re.compile(r"(?is)(.*?/)??(\.(devcontainer|envrc|git|github|hg|holdfast|idea|venv|vscode)(?=/|$)|HEAD$)")
+# Tools on the operator's computer run what hidden files say, so only those are copied that sites are known to need.
+# With HEAD any folder can be a repository, and with pyvenv.cfg a Python environment.
+_HIDDEN_OF_SITES = r"(ht[\w.-]*|user\.ini|well-known|vite|gitignore|gitkeep)(/|$)"
+_TOOLS = re.compile(rf"(?is)(.*?/)??(\.(?!{_HIDDEN_OF_SITES})[^/]+|HEAD$|pyvenv\.cfg$)")
 # A rule with its conditions, and comments between them. cPanel puts a backslash before most signs.
 _REDIRECT = re.compile(
     r"(?im)(?:^[ \t]*RewriteCond\b.*\n(?:[ \t\r]*(?:#.*)?\n)*+)++"

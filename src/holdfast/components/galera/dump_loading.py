@@ -1,15 +1,16 @@
 """How a MySQL dump comes into a running cluster: into a database beside, whose tables then take their place at once.
 
 MariaDB commits each change of a table by itself, so a dump that is loaded in place would be seen half, and half of it
-would stay when it ends too early.
+would stay when it ends too early. The account that loads it reaches only that database (`service/import_account.py`).
 """
 
 from collections.abc import Iterable, Mapping
 from functools import partial
 
+from holdfast.components.galera.dump_export import portable
 from holdfast.components.galera.dump_rules import CODE, Translation, default_of, texts, words
 from holdfast.components.galera.names import beside, replaced
-from holdfast.model.dump import Ask, Contents, DumpError, Dumps, Edit, Statement, Talk, batched
+from holdfast.model.dump import TRIAL, Ask, Contents, DumpError, Dumps, Edit, Refusal, Statement, Talk, batched
 
 # What the dump has set ends where its rows are in; nothing of ours depends on it.
 _OWN_SETTINGS = b"SET NAMES utf8mb4, sql_mode = '', foreign_key_checks = 0"
@@ -25,21 +26,6 @@ _THINGS = {
     "OTHER ENGINE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE ENGINE <> 'InnoDB' AND TABLE_SCHEMA = ",
     "TABLE": "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE <> 'VIEW' AND TABLE_SCHEMA = ",
 }
-# What MySQL, older servers and users without privileges refuse. Rows, which begin their lines so, are left alone.
-_PORTABLE = r"""
-/^(INSERT INTO |\()/b
-1{/enable the sandbox mode/d}
-/^ALTER DATABASE /d
-s/DEFINER=`[^`]*`@`[^`]*` ?//
-s/(utf8mb[34])_uca1400_ai_ci/\1_unicode_520_ci/g
-/SET sql_mode /{s/NO_AUTO_CREATE_USER,//;s/,?NO_AUTO_CREATE_USER//}
-"""
-# By default it takes smaller rows than the server does.
-_DUMP = """set -o pipefail
-mariadb-dump --single-transaction --routines --events --hex-blob --skip-add-locks --max-allowed-packet=1G -- "$1" |
-    LC_ALL=C sed -E "$0"
-"""
-DUMP_COMMAND = ("bash", "-c", _DUMP, _PORTABLE)
 
 
 def known(begin: bytes) -> bool:
@@ -57,16 +43,18 @@ def read(pieces: Iterable[bytes]) -> Contents:
 
 
 def present(database: str) -> Talk[tuple[str, ...]]:
-    """Return the tables and views that are there."""
+    """Return the tables and views that are there. Raises DumpError if one could not be replaced."""
+    if stuck := (yield from _names("OTHER ENGINE", database)):
+        raise DumpError(f"{stuck[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it")
     return (*(yield from _names("TABLE", database)), *(yield from _names("VIEW", database)))
 
 
 def count(database: str, tables: Iterable[str]) -> Talk[Mapping[str, int | None]]:
     """Return how many rows the tables have that were loaded beside."""
-    there = yield from _names("TABLE", beside(database))
+    there = yield from _names("TABLE", database)
     found: dict[str, int | None] = {}
     for table in tables:
-        question = f"SELECT count(*) FROM {_name(beside(database))}.{_name(table)}"  # noqa: S608 (names are quoted)
+        question = f"SELECT count(*) FROM {_name(database)}.{_name(table)}"  # noqa: S608 (names are quoted)
         rows = (yield _ask(question)) if table in there else ()
         found[table] = rows[0][0] if isinstance(rows, tuple) and rows else None
     return found
@@ -79,26 +67,31 @@ def clean(database: str) -> Talk[None]:
 
 
 def load(
-    pieces: Iterable[bytes], database: str, replace: bool, edit: Edit | None = None
+    pieces: Iterable[bytes], target: str, replace: bool, edit: Edit | None = None
 ) -> Talk[Talk[tuple[str, ...]]]:
-    """Load a dump beside; return what puts it into the place of all that is there."""
-    aside, code, translation = beside(database), list[Statement](), Translation(counts=False, edit=edit)
-    if replace and (stuck := (yield from _names("OTHER ENGINE", database))):
-        raise DumpError(f"{stuck[0]} is not InnoDB, so it cannot be replaced: holdfast status says how to convert it")
-    yield from clean(database)
+    """Load a dump into the database ``target``; return what puts it into the place of the application's data."""
+    code, translation = list[Statement](), Translation(counts=False, edit=edit)
+    database = target.partition("-")[0]
+    aside = target if target.endswith(TRIAL) else beside(database)
+    if target.endswith(TRIAL):
+        yield _ask("CALL stop_replicating()")
+    yield _ask(f"DROP DATABASE {_name(aside)}")
     yield _ask(f"CREATE DATABASE {_name(aside)}")
     yield _ask(f"USE {_name(aside)}")
     for batch in batched(translation.steps(pieces), b"START TRANSACTION", b"COMMIT"):
         verb, what = words(batch.text)
-        if verb == "SET" or what in CODE:
+        answer = yield Ask(batch.text, batch.line, may_fail=verb == "SET")
+        if (verb == "SET" or what in CODE) and not isinstance(answer, Refusal):
             code.append(batch)
-        yield Ask(batch.text, batch.line, may_fail=verb == "SET")
     yield Ask(_OWN_SETTINGS)
     return _put_in_place(database, translation.collation, code, replace)
 
 
 def _put_in_place(database: str, collation: str, code: Iterable[Statement], replace: bool) -> Talk[tuple[str, ...]]:
     aside, old = beside(database), replaced(database)
+    # This is another session, perhaps on another member. A replicated statement waits there for all that was loaded.
+    yield Ask(_OWN_SETTINGS)
+    yield _ask(f"DROP DATABASE IF EXISTS {_name(old)}")
     # A table with a trigger cannot be moved.
     yield from _drop(aside, "TRIGGER")
     moves = yield from _moves(aside, database)
@@ -152,6 +145,9 @@ DUMPS = Dumps(
     takes="what mysqldump, mariadb-dump, phpMyAdmin and Adminer write as SQL",
     export="mysqldump --single-transaction --routines --triggers NAME",
     read=read,
+    portable=portable,
+    server_address=b"SELECT @@wsrep_node_address",
+    beside=beside,
     present=present,
     load=load,
     count=count,

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
+from holdfast.components.galera.dump_end import EndCheck
 from holdfast.components.galera.dump_text import STRING, statements, texts_in, with_texts
 from holdfast.model.dump import Contents, DumpError, Edit, Fits, Statement
 
@@ -19,6 +20,7 @@ _INSERT = re.compile(rb"\s*(?:INSERT|REPLACE)\s+(?:\w+\s+)*?INTO\s+" + _TABLE, r
 _CREATE = re.compile(rb"CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _TABLE + rb"\s*\(", re.IGNORECASE)
 _ALTER = re.compile(rb"ALTER\s+TABLE\s+" + _TABLE + rb"\s*", re.IGNORECASE)
 _DROP = re.compile(rb"DROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?" + _TABLE, re.IGNORECASE)
+_VIEW = re.compile(rb"\bVIEW\s+" + _TABLE, re.IGNORECASE)
 _USE = re.compile(rb"(?:USE|CREATE\s+(?:DATABASE|SCHEMA)(?:\W+IF\s+NOT\s+EXISTS\W+)?)[\s*/]*" + _TABLE, re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
 _BETWEEN_ROWS = re.compile(rb"\)\s*,\s*\(")
@@ -49,11 +51,6 @@ _OF_SESSION = {"LOCK", "UNLOCK", "BEGIN", "COMMIT", "ROLLBACK"}
 _SERVER_SETTING = re.compile(rb"\b(?:GLOBAL|PERSIST|PERSIST_ONLY|GTID_\w+|SQL_LOG_BIN|WSREP_\w+)\b", re.IGNORECASE)
 _AUTOCOMMIT = re.compile(rb"SET\s+AUTOCOMMIT\b", re.IGNORECASE)
 
-# By its last words one sees that a dump is whole: a comment, or the settings that were there before.
-_LAST = re.compile(
-    rb"-- Dump completed|-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d|(?:/\*M?!\d* )?SET \w+ ?= ?(?:IFNULL\()?@OLD_",
-    re.IGNORECASE,
-)
 _SETTINGS = re.compile(
     rb"(?P<kept>" + STRING + rb"|`[^`]*`)"
     rb"|\b(?:ENGINE|TYPE)\s*=\s*(?P<engine>\w+)"
@@ -67,13 +64,8 @@ _COLLATION = re.compile(
 )
 
 _TABLE_COLLATION = re.compile(rb"\bCOLLATE=(\w+)", re.IGNORECASE)
-# A table with the name of a database before it: that may be the live one.
-_NAME = rb"(?:`[^`]+`|[\w$]+)"
-_QUALIFIED = re.compile(
-    rb"\s*(?:ALTER|CREATE|DELETE|DROP|INSERT|RENAME|REPLACE|TRUNCATE|UPDATE)\s+"
-    rb"(?:(?:TABLE|IF|NOT|EXISTS|OR|REPLACE|IGNORE|INTO|FROM)\s+)*(?:" + _NAME + rb"\s*,\s*)*" + _NAME + rb"\s*\.",
-    re.IGNORECASE,
-)
+# Galera's members disagree on whether a comment with this version is code. No dump has one.
+_DISPUTED_COMMENT = re.compile(rb"(/\*M?)(!0?99997)")
 
 
 def default_of(collation: str) -> str:
@@ -103,6 +95,15 @@ def texts(pieces: Iterable[bytes], table: str) -> Iterator[bytes]:
             yield from texts_in(each.text)
 
 
+def _without_disputed_comment(statement: Statement) -> Statement:
+    """Refuse such a comment, which privileges cannot confine in a real import: that has to be replicated."""
+    # In a string the backslash changes nothing. If the server sees no string there, it makes an ordinary comment.
+    text, escaped = _DISPUTED_COMMENT.subn(rb"\1\\\2", statement.text)
+    if escaped and _DISPUTED_COMMENT.search(_STRING.sub(b"", statement.text)):
+        raise DumpError(f"line {statement.line} has a comment that no dump has. It was not run. Who made this file?")
+    return Statement(text, statement.line)
+
+
 class Translation:
     """Goes through a dump from its beginning, and knows what it has seen. ``counts``: rows, too, which takes time."""
 
@@ -114,7 +115,6 @@ class Translation:
         self._leading: dict[str, set[bytes]] = {}
         self._columns: dict[str, dict[bytes, Fits]] = {}
         self._collations = Counter[str]()
-        self._last = b""
 
     @property
     def collation(self) -> str:
@@ -123,12 +123,12 @@ class Translation:
 
     def steps(self, pieces: Iterable[bytes]) -> Iterator[Statement]:
         """Yield what is to be run. Raises DumpError for a dump that is not whole, or has more than one database."""
+        end_check = EndCheck()
         for each in statements(pieces):
-            self._last = each.text
+            end_check.feed(each)
             if not each.text.startswith((b"--", b"#")) and (text := self._translated(each)):
-                yield Statement(text, each.line)
-        if not _LAST.match(self._last):
-            raise DumpError("the dump has no end: its last lines are missing. Make it again, or copy it again")
+                yield _without_disputed_comment(Statement(text, each.line))
+        end_check.require_end()
         if self.collation not in ("", "binary", SERVER_COLLATION):
             parameter = f'parameters: {{character_set_collations: "{default_of(self.collation)}"}}'
             what = f"the database's collation (new tables that name only a character set get it with {parameter})"
@@ -139,9 +139,6 @@ class Translation:
     def _translated(self, statement: Statement) -> bytes:
         """Return a statement as it is run; nothing for one that is not."""
         text = statement.text
-        if _QUALIFIED.match(text):
-            why = f"line {statement.line} names a database before its table, and could change the live one"
-            raise DumpError(f"{why}: make the dump with mysqldump or mariadb-dump")
         if found := _INSERT.match(text):
             self.contents.add(name_in(found), rows_in(text) if self._counts else 0)
             return self._edited(found, self._edit) if self._edit else text
@@ -158,6 +155,8 @@ class Translation:
             self.contents.note(
                 "loaded, but no scheduler runs them: give the application a job with schedule", "events"
             )
+        if (verb, what) == ("CREATE", "VIEW") and (view := _VIEW.search(text)):
+            self.contents.views.add(name_in(view))
         if verb == "SET":
             return b"" if _SERVER_SETTING.search(text) or _AUTOCOMMIT.search(text) else self._sorted(text)
         text = self._sorted(_DEFINER.sub(b"", text) if what in CODE else text)

@@ -15,6 +15,9 @@ _NAME = rb"`[^`]*+`"
 _DELIMITER = re.compile(rb"delimiter[ \t]+(\S+)", re.IGNORECASE)
 # A comment that is code for some servers.
 _CODE = (b"/*!", b"/*M!")
+# The first line of mariadb-dump, which forbids the client's commands. It has no delimiter, and once had no M.
+SANDBOX = rb"/*M!999999\- enable the sandbox mode */"
+_SANDBOXES = (SANDBOX, SANDBOX.replace(b"M!", b"!"))
 # So much must be seen of what stops the search to know what it is.
 _SIGN = 4
 # A text in a row; or a name or a double-quoted string, which may have a quote in it.
@@ -40,7 +43,7 @@ def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
     text, delimiter = Text(pieces), b";"
     while True:
         text.skip_blanks()
-        while len(text) < len(b"delimiter") and text.more():
+        while len(text) < len(SANDBOX) and text.more():
             pass
         if not len(text):
             return
@@ -50,7 +53,7 @@ def statements(pieces: Iterable[bytes]) -> Iterator[Statement]:
         elif begin.lower() == b"delimiter":
             found = _DELIMITER.match(text.take_line())
             delimiter = found[1] if found else delimiter
-        elif begin.startswith(b"/*") and not begin.startswith(_CODE):
+        elif text.buffer.startswith(_SANDBOXES, text.at) or (begin.startswith(b"/*") and not begin.startswith(_CODE)):
             text.take_to(text.behind(b"*/", 2))
         else:
             statement = text.take_to(_end(text, delimiter))

@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 
 from holdfast.components.galera.dialect import DIALECT
-from holdfast.components.galera.dump_loading import DUMP_COMMAND, DUMPS
-from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT
+from holdfast.components.galera.dump_export import DUMP_COMMAND
+from holdfast.components.galera.dump_loading import DUMPS
+from holdfast.components.galera.names import ACCOUNT, SECRETS, STATUS_PORT, tool
 from holdfast.components.galera.settings import copy_options, parameters
 from holdfast.components.galera.spec import GaleraOptions
 from holdfast.model.sql import HttpCheck, SqlLogin, SqlTerms
@@ -38,6 +39,7 @@ def sql(options: GaleraOptions) -> SqlTerms:
         relay=program(__package__, "relay"),
         dumps=DUMPS,
         dump_command=DUMP_COMMAND,
+        import_account=tool("import_account"),
         max_sessions=int(parameters(options)[1]["max_connections"]),
         all_write=every,
         standalone=_standalone(options),

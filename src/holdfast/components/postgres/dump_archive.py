@@ -12,10 +12,11 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from holdfast.model.dump import DumpError, Text
+from holdfast.model.dump import BATCH_BYTES, STATEMENT_BYTES_MAX, DumpError, Text
 
 MAGIC = b"PGDMP"
 END = b"--\n-- PostgreSQL database dump complete\n--\n"
+_DAMAGED = "the archive is damaged: make or copy it again"
 _CUSTOM = 1
 _ROWS, _LARGE_OBJECTS = 1, 3
 _NONE, _GZIP = 0, 1
@@ -44,6 +45,8 @@ class _Archive:
         self._offset_bytes = 8
 
     def take(self, size: int) -> bytes:
+        if not 0 <= size <= STATEMENT_BYTES_MAX:
+            raise DumpError(_DAMAGED)
         while len(self._text) < size:
             if not self._text.more():
                 raise DumpError("the dump ends in the middle: make or copy it again")
@@ -100,12 +103,24 @@ class _Archive:
         return Entry(number, has_rows, kind, text, copy, schema)
 
     def rows(self, packed: int) -> Iterator[bytes]:
-        unpack = zlib.decompressobj() if packed == _GZIP else None
-        while size := self.number():
-            piece = self.take(size)
-            yield unpack.decompress(piece) if unpack else piece
-        if unpack:
-            yield unpack.flush()
+        blocks = map(self.take, iter(self.number, 0))
+        return _inflate(blocks) if packed == _GZIP else blocks
+
+
+def _inflate(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield a zlib stream in pieces of at most `BATCH_BYTES`. Raises DumpError."""
+    inflater = zlib.decompressobj()
+    try:
+        for block in blocks:
+            yield inflater.decompress(block, BATCH_BYTES)
+            while inflater.unconsumed_tail and not inflater.eof:
+                yield inflater.decompress(inflater.unconsumed_tail, BATCH_BYTES)
+            if inflater.unused_data:
+                raise DumpError(_DAMAGED)
+    except zlib.error as error:
+        raise DumpError(_DAMAGED) from error
+    if not inflater.eof:
+        raise DumpError(_DAMAGED)
 
 
 def text_of(pieces: Iterable[bytes]) -> Iterator[bytes]:

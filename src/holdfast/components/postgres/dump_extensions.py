@@ -11,6 +11,8 @@ _CREATE = re.compile(
 )
 _FILLED = re.compile(rb"(?:COPY |INSERT INTO |SELECT pg_catalog\.setval\(')([^\s']+)")
 
+# pg_cron can be in one database only, so a trial's lacks it. A real import leaves its tables out too.
+CRON_OBJECTS = {"pg_cron", "cron.job", "cron.jobid_seq", "cron.job_run_details", "cron.runid_seq"}
 # By name, the schema of each.
 PLACES = "SELECT extname, nspname FROM pg_extension JOIN pg_namespace AS place ON place.oid = extnamespace"
 # The application's own, unless one of the superuser's requires it and would go with it.

@@ -7,13 +7,14 @@ from itertools import chain
 from holdfast.components.postgres.dump_archive import MAGIC, text_of
 from holdfast.components.postgres.dump_extensions import created_by, must_be_listed
 from holdfast.components.postgres.dump_text import STRING, statements
-from holdfast.model.dump import Contents, DumpError, Statement
+from holdfast.model.dump import TRUNCATED, Contents, DumpError, Statement
 
 _PART = rb'(?:"(?:[^"]|"")+"|[\w$]+)'
 _NAME = rb"((?:" + _PART + rb"\.)?" + _PART + rb")"
 _TABLE = re.compile(
     rb"(?:CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?|COPY\s+|INSERT\s+INTO\s+)" + _NAME, re.IGNORECASE
 )
+_VIEW = re.compile(rb"CREATE\s+(?:OR\s+REPLACE\s+|MATERIALIZED\s+)?VIEW\s+" + _NAME, re.IGNORECASE)
 _UNLOGGED = re.compile(rb"CREATE\s+UNLOGGED\s+(?=\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?" + _NAME + rb")", re.IGNORECASE)
 _SETTING = re.compile(rb"ALTER\s+DATABASE\s+" + _PART + rb"\s+SET\s+(\S+)", re.IGNORECASE)
 _STRING = re.compile(STRING, re.DOTALL)
@@ -23,7 +24,8 @@ _PATH = re.compile(rb"SET\s+search_path\s*(?:=|TO)\s*" + _NAME, re.IGNORECASE)
 _CONNECT = re.compile(rb"\\c(?:onnect)?\s+(?:-\S+\s+)*(\S.*)")
 # Lines that pg_dump writes for psql. Another one is no data.
 _HARMLESS = (b"\\restrict", b"\\unrestrict", b"\\encoding")
-_WHOLE = b"database dump complete"
+# The first and the last comment of a dump. Those of pg_dumpall enclose those of pg_dump.
+_MARKER = re.compile(rb"-- PostgreSQL database (?:cluster )?dump(?P<end> complete)?")
 
 # Whose things are: all belongs to the application. What concerns the server: that has its own.
 _LEFT_OUT = {
@@ -43,7 +45,7 @@ _SILENT = {
     "START TRANSACTION", "SET ROLE", "SET SESSION", "RESET SESSION", "SET DEFAULT_TABLESPACE",
     "CREATE DATABASE", "ALTER DATABASE", "DROP DATABASE", "COMMENT DATABASE", "COMMENT EXTENSION", "SECURITY LABEL",
 }  # fmt: skip
-# All is loaded in one transaction, which no dump may end.
+# All is loaded in one transaction, in which the server refuses these. pg_dump writes them around large objects.
 _OF_TRANSACTION = ("BEGIN", "COMMIT", "END", "ABORT", "ROLLBACK")
 # PostgreSQL 18 can have them in its dumps. They are recreated when all is loaded.
 _STATISTICS = re.compile(rb"SELECT \* FROM pg_catalog\.pg_restore_\w+_stats\b")
@@ -76,16 +78,19 @@ class Translation:
 
     def steps(self, pieces: Iterable[bytes]) -> Iterator[Statement]:
         """Yield what is to be run. Raises DumpError for a dump that is not whole, or has more than one database."""
-        is_whole = False
+        open_dumps, at_end = 0, False
         for each in statements(as_text(pieces)):
-            if each.text.startswith(b"--"):
-                is_whole = is_whole or _WHOLE in each.text
+            if marker := _MARKER.fullmatch(each.text):
+                open_dumps += -1 if marker["end"] else 1
+                at_end = bool(marker["end"]) and open_dumps <= 0
             elif each.text.startswith(b"\\"):
                 self._refuse_command(each)
-            elif found := self._kept(each):
-                yield found
-        if not is_whole:
-            raise DumpError("the dump has no end: its last lines are missing. Make it again, or copy it again")
+            elif not each.text.startswith(b"--"):
+                at_end = False
+                if found := self._kept(each):
+                    yield found
+        if not at_end:
+            raise DumpError(TRUNCATED)
 
     def _refuse_command(self, line: Statement) -> None:
         if found := _CONNECT.match(line.text):
@@ -118,13 +123,18 @@ class Translation:
             return Statement(b"CREATE SCHEMA IF NOT EXISTS " + found[1], statement.line)
         if found := _PATH.match(text):
             self._schema = found[1] + b"."
+        if view := _VIEW.match(text):
+            self.contents.views.add(self._qualified(view[1]))
         if found := _TABLE.match(text):
             return self._counted(statement, found[1])
         return statement
 
-    def _counted(self, statement: Statement, name: bytes) -> Statement:
+    def _qualified(self, name: bytes) -> str:
         bare = re.sub(rb'"(?:[^"]|"")+"', b"", name)
-        table = _text(name if b"." in bare else (self._schema or b"public.") + name)
+        return _text(name if b"." in bare else (self._schema or b"public.") + name)
+
+    def _counted(self, statement: Statement, name: bytes) -> Statement:
+        table = self._qualified(name)
         if statement.rows is not None:
             return Statement(statement.text, statement.line, self._counting(table, statement.rows))
         is_insert = statement.text[:6].upper() == b"INSERT"

@@ -38,6 +38,7 @@ def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
         relay=program(__package__, "relay"),
         dumps=DUMPS,
         dump_command=dump_command(names),
+        import_account=names.program("import_account"),
         max_sessions=max_connections(options),
         stand_in=stand_in,
         standalone=render(

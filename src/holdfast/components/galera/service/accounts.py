@@ -35,7 +35,7 @@ def hashed(password: str) -> str:
 
 def statements(name: str, *passwords: str) -> tuple[str, ...]:
     """Return what gives a user a database of the same name, and two beside it for imports."""
-    user = f"{quoted(name)}@'%'"
+    user, importer = (f"{quoted(account)}@'%'" for account in (name, f"{name}-import"))
     # Two during a rotation.
     proof = "IDENTIFIED VIA " + " OR ".join(
         f"mysql_native_password USING {quoted(hashed(each))}" for each in passwords
@@ -46,6 +46,9 @@ def statements(name: str, *passwords: str) -> tuple[str, ...]:
         f"ALTER USER {user} {proof}",
         *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else ()),
         *(f"GRANT ALL PRIVILEGES ON `{each}`.* TO {user}" for each in patterns(name)),
+        # See `import_account.py`.
+        f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
+        f"GRANT ALL PRIVILEGES ON `{patterns(name)[1]}`.* TO {importer}",
     )
 
 
@@ -70,6 +73,7 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
         if known.get(name) != set(map(hashed, each))
         or name not in databases
         or not {f"{name} {pattern}" for pattern in patterns(name)} <= {*grants}
+        or f"{name}-import {patterns(name)[1]}" not in grants
     ]
 
 

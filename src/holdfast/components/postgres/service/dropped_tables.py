@@ -30,6 +30,8 @@ PAGE, LOWER, ITEMS, NORMAL, HEADER, KIND = 8192, 12, 24, 1, 22, 115
 TABLE_KINDS = (b"r", b"m", b"p", b"")
 # The name of a database while a partial restore loads it. Nobody wants that one back.
 LOADING = "holdfast_loading"
+# Nor one in which a dump was tried, whose name ends so.
+TRIAL = "-trial"
 
 
 @dataclass(frozen=True)
@@ -105,7 +107,8 @@ def lost(data: Path, commit: re.Match[str], dump: Dump, names: Names) -> str:
         return contents([row for row in deleted if row.catalogue(data) == catalogue], oids, data, dump)
 
     if gone := [name_in(each) for each in deleted_from(DATABASES)]:
-        return "" if gone[0] == LOADING else f"database {gone[0] or '(its name is lost)'} was dropped"
+        is_temporary = gone[0] == LOADING or gone[0].endswith(TRIAL)
+        return "" if is_temporary else f"database {gone[0] or '(its name is lost)'} was dropped"
     if "; rels:" not in commit[5]:
         # Views, and temporary tables.
         return ""

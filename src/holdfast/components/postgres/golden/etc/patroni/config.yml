@@ -97,6 +97,7 @@ postgresql:
   - hostssl app app 10.77.0.11/32 scram-sha-256
   - hostssl app app 10.77.0.12/32 scram-sha-256
   - hostssl app app 10.77.0.13/32 scram-sha-256
+  - hostssl app-trial app-trial 10.77.0.11/32 scram-sha-256
   pg_ident:
   - patroni postgres replicator
   - owners postgres all

@@ -1,0 +1,74 @@
+"""Whether a MySQL dump is complete. Each program ends its dumps in its own way, and the header says which it was."""
+
+import re
+
+from holdfast.model.dump import TRUNCATED, DumpError, Statement
+
+_COMPLETED = re.compile(rb"-- Dump completed(?: on[\w\s:,+-]*)?")
+_TIMESTAMP = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: [\w/:+-]+)?")
+# The first comment of a dump, and the last one that it calls for.
+_MARKERS = {
+    b"-- MySQL dump ": _COMPLETED,
+    b"-- MariaDB dump ": _COMPLETED,
+    b"-- Adminer": _TIMESTAMP,
+    b"-- AdminNeo ": _TIMESTAMP,
+}
+_SET = re.compile(rb"(?:/\*M?!\d*\s*)?SET\b", re.IGNORECASE)
+_CONTENT = re.compile(rb"CREATE\s+TABLE|INSERT|REPLACE", re.IGNORECASE)
+# AUTOCOMMIT is saved and restored around each table.
+_SAVED = re.compile(rb"@OLD_(?!AUTOCOMMIT)(\w+)\s*=")
+_RESTORED = re.compile(rb"=\s*(?:IFNULL\()?@OLD_(\w+)")
+# phpMyAdmin writes this instead of a damaged table, and continues to its usual end.
+_UNREADABLE = re.compile(rb"(?:--|#) Error reading (?:data|structure) for table ")
+
+
+class EndCheck:
+    """Follows the statements and comments of a dump.
+
+    A complete dump ends with the comment that its header calls for. If that calls for none, it ends by restoring all
+    settings that the header saved. One with neither sign (``--compact``) cannot be told from a truncated one.
+    """
+
+    def __init__(self) -> None:
+        self._marker: re.Pattern[bytes] | None = None
+        self._saved_settings: set[bytes] = set()
+        self._in_header, self._at_end, self._after_comment = True, False, False
+
+    def feed(self, statement: Statement) -> None:
+        """Take the next statement or comment. Raises DumpError if it shows that something is missing."""
+        is_comment = statement.text.startswith((b"--", b"#"))
+        if is_comment:
+            self._feed_comment(statement)
+        elif _SET.match(statement.text):
+            self._feed_setting(statement.text.upper())
+        else:
+            self._in_header = self._in_header and not _CONTENT.match(statement.text)
+            self._at_end = False
+        self._after_comment = is_comment
+
+    def require_end(self) -> None:
+        """Raise DumpError unless the dump may end here."""
+        if not self._at_end:
+            raise DumpError(f"{TRUNCATED}. Do not use --compact, which leaves those lines out")
+
+    def _feed_setting(self, text: bytes) -> None:
+        if (self._in_header or self._at_end) and (saved := _SAVED.findall(text)):
+            self._saved_settings.update(saved)
+            self._in_header, self._at_end = True, False
+        elif self._saved_settings:
+            self._saved_settings.difference_update(_RESTORED.findall(text))
+            self._at_end = not self._saved_settings and not self._marker
+
+    def _feed_comment(self, comment: Statement) -> None:
+        if _UNREADABLE.match(comment.text):
+            raise DumpError(f"line {comment.line} says that a table could not be read: repair it, and dump again")
+        # A name with line breaks becomes several comments, which can say anything.
+        may_be_name = self._after_comment and self._saved_settings
+        if (self._marker or _COMPLETED).fullmatch(comment.text) and not may_be_name:
+            self._marker, self._at_end = None, True
+        for header, marker in _MARKERS.items():
+            if comment.text.startswith(header):
+                if self._marker:
+                    # Two dumps in one file, such as structure and rows: the first must be complete too.
+                    self.require_end()
+                self._marker, self._in_header, self._at_end = marker, True, False

@@ -1,0 +1,90 @@
+"""The output of mariadb-dump as an export: portable, and without anything that a client would take for a command.
+
+The application wrote the text of routines and triggers, and a client splits text by other rules than the server. So
+each statement is rewritten in a form that all clients split alike, whatever the session's ``sql_mode`` is.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from holdfast.components.galera.dump_text import SANDBOX, STRING, statements
+from holdfast.model.dump import DumpError
+
+# By default it takes smaller rows than the server does.
+DUMP_COMMAND = (
+    *("mariadb-dump", "--single-transaction", "--routines", "--events", "--hex-blob", "--skip-add-locks"),
+    *("--max-allowed-packet=1G", "--"),
+)
+
+# Strings, names and comments: a client looks for no command or delimiter in them.
+_OPAQUE = re.compile(STRING + rb"|`[^`]*`|#[^\n]*|--(?=\s)[^\n]*|/\*(?!M?!).*?\*/", re.DOTALL)
+_NOT_PORTABLE = re.compile(
+    _OPAQUE.pattern + rb"|(?P<definer>\bDEFINER=(?:`[^`]*`)+@`[^`]*` ?)|\b(?P<charset>utf8mb[34])_uca1400_ai_ci\b",
+    re.DOTALL,
+)
+_SQL_MODE = re.compile(rb"/\*!\d+ SET sql_mode +=")
+_LITERAL_BACKSLASH = re.compile(rb"NO_BACKSLASH_ESCAPES|ANSI_QUOTES")
+# A comment for MySQL's client, and code for MariaDB's. With these characters that makes no difference.
+_MARIADB_ONLY = re.compile(rb"/\*M![\w @=,.]*\*/")
+# Any other first word could be a command, such as `system` or `source`.
+_SQL = re.compile(rb"\s*(?:\Z|/\*!|(?:ALTER|COMMIT|CREATE|DO|DROP|INSERT|SELECT|SET)\b)")
+# A command, the delimiter, and what only some clients take for a comment.
+_UNSAFE = re.compile(rb"\\|;;|;\Z|/\*M!|--[^!-~]")
+
+
+def portable(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the export for what `DUMP_COMMAND` printed. Raises DumpError for a statement that cannot be made safe."""
+    yield SANDBOX + b"\n"
+    has_escapes = True
+    for statement in statements(pieces):
+        text = statement.text
+        if text.startswith((b"--", b"#")):
+            yield text + b"\n"
+        elif not text.startswith(b"ALTER DATABASE "):
+            if _SQL_MODE.match(text):
+                has_escapes = not _LITERAL_BACKSLASH.search(text)
+                text = re.sub(rb"NO_AUTO_CREATE_USER,|,?NO_AUTO_CREATE_USER", b"", text)
+            if not text.startswith(b"INSERT INTO ") or b"/*" in text:
+                text = _NOT_PORTABLE.sub(_portable_token, text)
+            yield _delimited(_without_escaped_quotes(text, has_escapes))
+
+
+def _portable_token(token: re.Match[bytes]) -> bytes:
+    if token["charset"]:
+        return token["charset"] + b"_unicode_520_ci"
+    # Clients miss the end of a comment inside a versioned one, and MySQL's looks into optimizer hints.
+    if token[0].startswith(b"/*") and (b"/*!" in token.string or token[0].startswith(b"/*+")):
+        return b" "
+    return b"" if token["definer"] else token[0]
+
+
+def _without_escaped_quotes(text: bytes, has_escapes: bool) -> bytes:
+    """Double the quotes that a backslash escapes: whether it does depends on ``sql_mode``. Raises DumpError."""
+
+    def double(token: re.Match[bytes]) -> bytes:
+        literal, quote = token[0], token[0][:1]
+        if quote not in b"'\"`" or b"\\" + quote not in literal:
+            return literal
+        doubled = rb"\\".join(part.replace(b"\\" + quote, 2 * quote) for part in literal.split(rb"\\"))
+        if doubled != literal and (quote == b"`" or not has_escapes):
+            raise _refusal(text)
+        return doubled
+
+    return _OPAQUE.sub(double, text) if b"\\" in text else text
+
+
+def _delimited(text: bytes) -> bytes:
+    """Return a statement with its delimiter. Raises DumpError if a client could find more than SQL in it."""
+    # With the delimiter in place, to see that no comment or string swallows it.
+    code = _MARIADB_ONLY.sub(b"", _OPAQUE.sub(b"?", text + b";"))
+    code, end = code[:-1], code[-1:]
+    if end != b";" or not _SQL.match(code) or _UNSAFE.search(code) or any(quote in code for quote in b"'\"`"):
+        raise _refusal(text)
+    return b"DELIMITER ;;\n" + text + b";;\nDELIMITER ;\n" if b";" in code else text + b";\n"
+
+
+def _refusal(text: bytes) -> DumpError:
+    return DumpError(
+        f"nothing was exported: a client could find a command of its own in {text[:160].decode(errors='replace')!r}. "
+        "Drop that object, or write it without a backslash before a quote. If it is not yours, the site was hacked"
+    )

@@ -1,0 +1,69 @@
+"""The login with which a dump is loaded: galera-tool import_account FACTS create|drop NAME
+
+It works on this member only, and reaches only the database of its own name. `create` reads its password from stdin.
+
+The other members apply statements without checking privileges, so privileges fully confine only a session that is not
+replicated. A trial's database has a procedure that switches replication off; switching it on takes a superuser.
+
+The account of real imports is only unlocked here. It must exist on all members of both sites, as the definer of the
+dump's functions: else they could not create a view that calls one.
+"""
+
+import sys
+from contextlib import closing
+
+from holdfast.host.errors import Failed
+
+from .accounts import hashed, patterns
+from .session import Session, identifier, quoted
+
+TRIAL = "-trial"
+TIMEOUT_S = 120.0
+LOCAL_ONLY = "SET SESSION wsrep_on = OFF, sql_log_bin = OFF"
+
+
+def create(session: Session, name: str, password: str) -> None:
+    """Create the login and its database, in place of what an interrupted import has left. Raises Failed."""
+    user, database = f"{quoted(name)}@'%'", identifier(name)
+    login = f"{user} IDENTIFIED BY PASSWORD {quoted(hashed(password))}"
+    if name.endswith(TRIAL):
+        if session.query("SELECT @@event_scheduler", TIMEOUT_S) == ["ON"]:
+            raise Failed("event_scheduler is on, and would run the dump's events outside of the trial")
+        statements = [
+            f"CREATE USER {login}",
+            f"GRANT ALL ON {identifier(patterns(name)[0])}.* TO {user}",
+            f"CREATE DATABASE {database}",
+            f"CREATE PROCEDURE {database}.stop_replicating() {LOCAL_ONLY}",
+        ]
+    else:
+        session.query(f"CREATE DATABASE IF NOT EXISTS {database}", TIMEOUT_S)
+        statements = [f"ALTER USER {login} ACCOUNT UNLOCK"]
+    drop(session, name)
+    for statement in statements:
+        session.query(statement, TIMEOUT_S)
+
+
+def drop(session: Session, name: str) -> None:
+    """Remove the login, its sessions and a trial's database. ``session`` stops replicating. Raises Failed."""
+    user = f"{quoted(name)}@'%'"
+    statements = [LOCAL_ONLY, f"ALTER USER IF EXISTS {user} ACCOUNT LOCK", f"KILL USER {quoted(name)}"]
+    if name.endswith(TRIAL):
+        statements += [f"DROP USER IF EXISTS {user}", f"DROP DATABASE IF EXISTS {identifier(name)}"]
+    for statement in statements:
+        session.query(statement, TIMEOUT_S)
+
+
+def main(_facts: str, verb: str, name: str) -> None:
+    """Run a verb. Raises Failed."""
+    with closing(Session()) as session:
+        if verb == "create":
+            create(session, name, sys.stdin.read())
+        else:
+            drop(session, name)
+
+
+if __name__ == "__main__":
+    try:
+        main(*sys.argv[1:])
+    except Failed as error:
+        sys.exit(str(error))

@@ -1,0 +1,68 @@
+"""The temporary role that tries a dump: postgres-tool import_account FACTS create|drop NAME
+
+It owns a database of the same name, and can enter no other. `create` reads its password from stdin.
+"""
+
+import secrets
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+from holdfast.host import records
+from holdfast.host.errors import Failed
+
+from . import extensions
+from .dropped_tables import TRIAL
+from .facts import Facts, read_facts
+from .roles import literal, verifier
+from .sessions import member_sql
+
+TIMEOUT_S = 120.0
+CREATE = """
+CREATE ROLE :"name" LOGIN PASSWORD {};
+CREATE DATABASE :"name" OWNER :"name" TEMPLATE template0;
+REVOKE ALL ON DATABASE :"name" FROM PUBLIC;
+"""
+# An owner can make its database a template, which cannot be dropped.
+DROP = r"""
+SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = :'name';
+SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database
+    WHERE datname = :'name' AND datistemplate \gexec
+DROP DATABASE IF EXISTS :"name" WITH (FORCE);
+DROP ROLE IF EXISTS :"name";
+"""
+
+
+def create(facts: Facts, name: str, password: str) -> None:
+    """Create the role and its database, with the extensions of the cluster file. Raises Failed, OSError."""
+    drop(facts, name)
+    member_sql(facts, CREATE.format(literal(verifier(password, secrets.token_bytes(16)))), TIMEOUT_S, name=name)
+    if (file := Path(facts.roles).with_name("extensions.json")).exists():
+        # pg_cron can be in one database only.
+        wanted = (
+            extension for extension in records.read(list[extensions.Wanted], file) if extension.name != "pg_cron"
+        )
+        extensions.apply(facts, [replace(extension, databases=[name]) for extension in wanted])
+
+
+def drop(facts: Facts, name: str) -> None:
+    """Remove the role and its database, if this member leads. Raises Failed."""
+    if not name.endswith(TRIAL):
+        raise Failed(f"{name} is not the database of a trial")
+    if not extensions.read_server(facts).replica:
+        member_sql(facts, DROP, TIMEOUT_S, name=name)
+
+
+def main(path: str, verb: str, name: str) -> None:
+    """Run a verb. Raises Failed, OSError."""
+    if verb == "create":
+        create(read_facts(path), name, sys.stdin.read())
+    else:
+        drop(read_facts(path), name)
+
+
+if __name__ == "__main__":
+    try:
+        main(*sys.argv[1:])
+    except (Failed, OSError) as error:
+        sys.exit(str(error))
