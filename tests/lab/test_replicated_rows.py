@@ -62,6 +62,7 @@ RETURN (SELECT count(*) FROM {table} WHERE email = wanted) ;;
 CREATE TRIGGER `small` BEFORE INSERT ON `{table}` FOR EACH ROW SET NEW.email = lower(NEW.email) ;;
 DELIMITER ;
 /*!40101 SET SQL_MODE=@OLD_SQL_MODE */;
+-- Dump completed
 """
 
 

@@ -4,10 +4,12 @@ With all of that, an idle cluster keeps one processor busy. So this file is the 
 holds no failover to a time limit: `test_database_failover.py` and `test_shared_folders.py` do that.
 """
 
+import gzip
 import json
 import shutil
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -171,3 +173,19 @@ def test_no_order_and_no_upload_is_lost_when_all_servers_lose_their_power(
     cluster.ready(COLD_START_S)
     measured("healthy by itself after (s)", time.monotonic() - begun_s)
     assert_nothing_lost(cluster, measured, record, before)
+
+
+@pytest.mark.parametrize("till", [POSTGRES, MARIADB], ids=lambda till: till.engine)
+def test_an_export_is_tried_and_imported_unless_it_is_cut(cluster: LabCluster, tmp_path: Path, till: Till) -> None:
+    dump, cut, app = tmp_path / "database.sql.gz", tmp_path / "cut.sql", ("--app", till.app)
+    new_table(cluster, till, "exported", 1, 2)
+    cluster.holdfast("export", str(tmp_path), *app)
+    new_table(cluster, till, "exported", 3)
+    cut.write_bytes(gzip.decompress(dump.read_bytes()).rpartition(b"CREATE TABLE")[0])
+    assert "has no end" in cluster.holdfast("import", str(cut), *app, "--replace", "-y", expect=1).stderr
+    assert "took the whole dump" in cluster.holdfast("import", str(dump), *app, "--plan").stderr
+    assert sql(cluster, till, "SELECT id FROM exported") == ["3"]
+    cluster.holdfast("import", str(dump), *app, "--replace", "-y")
+    seconds_until(lambda: ids_by_member(cluster, till, "exported") == [{1, 2}] * 3)
+    databases = "SELECT datname FROM pg_database" if till == POSTGRES else "SHOW DATABASES"
+    assert not any(f"{till.app}-" in cluster.inside(host, *till.client, databases) for host in cluster.hosts)

@@ -40,15 +40,17 @@ def statements(name: str, *passwords: str) -> tuple[str, ...]:
     proof = "IDENTIFIED VIA " + " OR ".join(
         f"mysql_native_password USING {quoted(hashed(each))}" for each in passwords
     )
+    # See `import_account.py`.
+    for_imports = (
+        f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
+        f"GRANT ALL PRIVILEGES ON `{patterns(name)[1]}`.* TO {importer}",
+    )
     return (
         f"CREATE DATABASE IF NOT EXISTS `{name}`",
         f"CREATE USER IF NOT EXISTS {user} {proof}",
         f"ALTER USER {user} {proof}",
-        *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else ()),
+        *((f"GRANT {REPLICATION} ON *.* TO {user}",) if name == REPLICATOR else for_imports),
         *(f"GRANT ALL PRIVILEGES ON `{each}`.* TO {user}" for each in patterns(name)),
-        # See `import_account.py`.
-        f"CREATE USER IF NOT EXISTS {importer} IDENTIFIED VIA mysql_native_password USING 'invalid' ACCOUNT LOCK",
-        f"GRANT ALL PRIVILEGES ON `{patterns(name)[1]}`.* TO {importer}",
     )
 
 
@@ -73,7 +75,7 @@ def missing(session: Session, wanted: dict[str, list[str]]) -> list[str]:
         if known.get(name) != set(map(hashed, each))
         or name not in databases
         or not {f"{name} {pattern}" for pattern in patterns(name)} <= {*grants}
-        or f"{name}-import {patterns(name)[1]}" not in grants
+        or (name != REPLICATOR and f"{name}-import {patterns(name)[1]}" not in grants)
     ]
 
 
