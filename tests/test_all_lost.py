@@ -14,12 +14,12 @@ import pytest
 
 from holdfast.components.galera import names
 from holdfast.components.galera.readings import read_member
-from holdfast.components.galera.service import facts, run
+from holdfast.components.galera.service import facts, run, seed
 from holdfast.components.galera.service.catalog import NoBackupError, last_backup
 from holdfast.components.galera.service.decision import READY, Answer
 from holdfast.components.restic.build import KNOWN
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.service import cluster_state, progress, repository, restoring
+from holdfast.components.restic.service import cluster_state, progress, receipts, repository, restoring
 from holdfast.components.restic.service import settings as restic_settings
 from holdfast.components.restic.service.backups import back_up
 from holdfast.host import records
@@ -116,6 +116,14 @@ def test_a_database_is_new_only_if_every_place_says_that_it_has_nothing() -> Non
         last_backup((log(0, 5, 100),), {})
 
 
+def test_a_cluster_without_data_waits_for_a_repository_that_may_be_newer(
+    alone: facts.Facts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(seed, "read_catalog", lambda _: ((full(100, 5),), {"far": "far does not answer"}))
+    with pytest.raises(Failed, match=r"far does not answer.*on a: touch /run/galera-seed/skip-unreachable"):
+        seed.seed(alone, "")
+
+
 class WaitsError(Exception):
     """A member has decided to wait."""
 
@@ -186,10 +194,12 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: Event) -> It
         (tmp_path / "SETTINGS").write_text(json.dumps(known | {"applications": {"app": own}}))
         (tmp_path / "storage.key").chmod(0o600)
         (tmp_path / "KEY").write_text("the key of the backups")
+        write(tmp_path / "KEYS", app="a signing key")
         paths = {
             restic_settings: "SETTINGS",
             progress: "LOCK KNOWN",
             repository: "KEY CACHE",
+            receipts: "KEYS",
             cluster_state: "STATE SENT",
         }
         for module, name in ((module, name) for module, every in paths.items() for name in every.split()):

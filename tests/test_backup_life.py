@@ -279,13 +279,9 @@ def test_postgres_repeats_a_backup_that_came_before_the_first_checkpoint(
     def refuse(*_: object) -> None:
         raise Failed(errors.pop(0))
 
-    (tmp_path / "own").write_text("[shop]")
-    monkeypatch.setattr(backups, "OWN", tmp_path / "own")
-    monkeypatch.setattr(backups, "SPOOL", tmp_path)
-    monkeypatch.setattr(backups, "info", lambda *_: [{"archive": [{}]}])
     monkeypatch.setattr(backups, "within_room", refuse)
     with pytest.raises(Failed, match="the second attempt"):
-        backups.back_up("shop", 1, "full")
+        backups.run_backup(tmp_path, "shop", 1, ("backup",))
 
 
 @pytest.mark.parametrize(("in_charge_s", "is_late"), [(5, False), (HOUR_S, True)])

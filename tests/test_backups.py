@@ -299,6 +299,9 @@ def test_a_new_database_is_made_only_when_every_repository_says_that_it_has_no_b
             restoring.is_backed_up("/data")
     else:
         assert restoring.is_backed_up("/data") is found
+    if "silent" in codes:
+        with pytest.raises(Failed, match="no answer"):
+            restoring.is_backed_up("/data", require_all=True)
 
 
 def test_repositories_are_checked_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -315,5 +318,7 @@ def test_repositories_are_checked_one_after_the_other(monkeypatch: pytest.Monkey
     for name, answer in (answers | {"segments": {}, "archived_until": 1}).items():
         monkeypatch.setattr(listing, name, lambda *_, answer=answer: answer)
     monkeypatch.setattr(listing, "pgbackrest", check)
+    monkeypatch.setattr(listing, "read_test_results", lambda *_: {})
+    monkeypatch.setattr(listing, "newest_fault", lambda *_: "")
     listing.list_repositories(thorough=True)
     assert events == ["begun", "ended"] * 2

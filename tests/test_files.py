@@ -48,7 +48,7 @@ def test_hosts_with_files_save_them_and_only_those_that_keep_backups_are_there_b
     assert [each.host for each in made.of("restic")] == ["a", "d"]
     folders = ["/var/lib/app-wiki/uploads", "/var/lib/app-wiki/keys"]
     wiki = {"folders": folders, "user": "app-wiki", "shared": [], "standby": []}
-    assert settings(made, "a")["applications"] == {"wiki": wiki}
+    assert settings(made, "a")["applications"] == {"wiki": wiki | {"has_outsiders": False}}
     assert not settings(made, "d")["applications"]
     assert not design(TEXT.replace(", files: [uploads/, keys]", "")).of("restic")
 

@@ -12,7 +12,16 @@ from pathlib import Path
 import pytest
 
 from holdfast.components.restic.readings import read_files
-from holdfast.components.restic.service import progress, pruning, repository, restoring, retention, rounds, settings
+from holdfast.components.restic.service import (
+    progress,
+    pruning,
+    receipts,
+    repository,
+    restoring,
+    retention,
+    rounds,
+    settings,
+)
 from holdfast.components.restic.service.backups import back_up
 from holdfast.components.restic.service.retention import expired_files
 from holdfast.components.restic.service.rounds import back_up_all
@@ -31,10 +40,11 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def uploads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The folder of an application, with one backup that has the file "old". Now it has only "new"."""
-    paths = {settings: "SETTINGS", progress: "LOCK KNOWN PROGRESS", repository: "KEY CACHE"}
+    paths = {settings: "SETTINGS", progress: "LOCK KNOWN PROGRESS", repository: "KEY CACHE", receipts: "KEYS"}
     for module, name in ((module, name) for module, every in paths.items() for name in every.split()):
         monkeypatch.setattr(module, name, tmp_path / name)
     (tmp_path / "KEY").write_text("the key of the backups")
+    write(tmp_path / "KEYS", **{"app": "a signing key", "a-slow-one": "another"})
     folder, place = tmp_path / "uploads", settings.Repository("b", str(tmp_path / "repository"))
     own = settings.Application((str(folder),), "app-of-a-test")
     records.write(tmp_path / "SETTINGS", settings.Settings("a", 7, (place,), {"app": own}))

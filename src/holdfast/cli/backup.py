@@ -67,7 +67,7 @@ def backup_list(
 def backup_check(
     file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT, without: WithoutOption = None
 ) -> None:
-    """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or if there is no backup.
+    """Check that new WAL or binlog reaches every repository. Exit code 3 if not, or without a sound backup.
 
     It also tries to delete a canary in each off-site storage with a server's keys, and warns if a thief could.
     """
@@ -77,6 +77,7 @@ def backup_check(
     checked = {"unlisted": missing, "canaries": [asdict(each) for each in canaries]}
     emit(output, _as_json(cluster, found) | checked, backups_lines(found, canaries))
     faults = [f"{each.database} on {each.place}: {each.shortfall}" for each in found if each.shortfall]
+    faults += [f"{each.database} on {each.place}: {each.fault}" for each in found if each.fault]
     if missing:
         faults.append(f"no repository lists a backup of: {', '.join(missing)}. Next: holdfast backup run")
     if faults or not found:

@@ -1,7 +1,8 @@
 """Restore tests, for every engine: whose turn it is, what is recorded, and what `holdfast backup prove` prints."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from holdfast.host import commands
@@ -12,6 +13,8 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 NO_REPOSITORY = "0"
 ON_LEADER = "this host takes the writes, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
+# Completes "backup LABEL …", as every fault of a backup does.
+FAILED_TEST = "failed its restore test"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,29 @@ def attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
     except (Failed, OSError) as error:
         return RestoreTest(begun, str(error) or repr(error), previous.proven)
     return RestoreTest(begun, "", begun, f"{words} in {time.time() - begun:.0f} s")
+
+
+@contextmanager
+def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
+    """Tell ``publish`` whether the block has passed, so that retention and restores on other hosts learn of it."""
+    try:
+        yield
+    except Failed:
+        # The failure of the test is the one to report.
+        with suppress(Failed):
+            publish(False)
+        raise
+    publish(True)
+
+
+def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
+    """Return why the newest backup in a repository cannot be relied on, or "". Nothing expires meanwhile.
+
+    ``label`` and ``fault`` are that backup's. ``tests``: whether each restore test there passed, oldest first.
+    """
+    if fault:
+        return f"backup {label} {fault}"
+    return "its last restore test failed: run holdfast backup prove" if tests and not tests[-1] else ""
 
 
 def run_next(

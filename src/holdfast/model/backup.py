@@ -48,6 +48,7 @@ class Backups:
     before this moment can be brought back; None when nothing can. ``gaps``: from when to when it cannot, as WAL
     or binlog is missing; ``is_cut``: it is missing after ``newest``, too. ``proven``: when it last passed a restore
     test. ``problem``: why this is not known, or not well. ``number``: its position, if servers know it only by that.
+    ``fault``: why its newest backup cannot be relied on. An older one may still bring everything back.
     """
 
     database: str
@@ -59,6 +60,7 @@ class Backups:
     problem: str = ""
     is_cut: bool = False
     number: int = 0
+    fault: str = ""
 
     @property
     def oldest(self) -> datetime | None:
@@ -79,7 +81,7 @@ class Backups:
             "restorable_to": _moment(self.newest),
             "gaps": [{"from": _moment(begin), "to": _moment(end)} for begin, end in self.gaps],
             "proven": _moment(self.proven),
-            "problem": self.shortfall,
+            "problem": self.shortfall or self.fault,
             "backups": [
                 asdict(each) | {"begun": _moment(each.begun), "ended": _moment(each.ended)} for each in self.backups
             ],
@@ -148,7 +150,7 @@ def merged(answers: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
         known = found.get(key, each)
         # Each host knows of its own restore tests only.
         proven = max((one.proven for one in (known, each) if one.proven), default=None)
-        found[key] = replace(min(known, each, key=_certainty), proven=proven)
+        found[key] = replace(min(known, each, key=_certainty), proven=proven, fault=known.fault or each.fault)
     return tuple(found[key] for key in sorted(found))
 
 

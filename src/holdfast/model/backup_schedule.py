@@ -1,11 +1,15 @@
-"""When backups, their retries and restore tests are due, for every engine. Times are seconds since 1970."""
+"""When backups, their retries, restore tests and expiry are due, for every engine. Times are seconds since 1970."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 WEEK_S = 7 * DAY_S
+# By so much the clocks of two hosts may differ. A time further in the future is from a wrong clock.
+SKEW_S = HOUR_S
+# Backups are made at least daily.
+MAX_PAUSE_S = DAY_S + HOUR_S
 # For commands whose run time grows with the data: a day for each terabyte.
 DATA_TIMEOUT_S = 7 * DAY_S
 # A failed retry waits this many times as long as it ran, so retries take a tenth of the host's time at most.
@@ -30,7 +34,7 @@ def is_backup_due(now: float, schedule: str, newest_begun: float) -> bool:
 
 def is_due(now: float, last: float, period_s: float) -> bool:
     """Tell whether a periodic job is due. It may be a little early: else a timer's jitter would skip a whole turn."""
-    return now - last > period_s - min(period_s / 6, HOUR_S)
+    return now - last > period_s - min(period_s / 6, HOUR_S) or last > now + SKEW_S
 
 
 def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
@@ -40,6 +44,22 @@ def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
     """
     backoff_s = RETRY_FACTOR * (failed - begun) if was_retry else 0.0
     return failed + min(max(backoff_s, MIN_RETRY_S), MAX_RETRY_S)
+
+
+def retention_start(backup_times: Iterable[float], now: float, keep_s: float) -> float:
+    """Return the Unix time back to which backups must reach, given the times of the clean ones.
+
+    A long pause between backups counts as one day. So neither an outage nor a clock that jumps ahead makes many
+    backups expire at once.
+    """
+    start = now - keep_s
+    later = now
+    for earlier in sorted((at for at in backup_times if at <= now), reverse=True):
+        if later - MAX_PAUSE_S <= start:
+            break
+        start -= max(later - earlier - MAX_PAUSE_S, 0)
+        later = earlier
+    return start
 
 
 def restore_test_calendar(schedule: str, hosts: Sequence[str], host: str) -> str:

@@ -160,6 +160,7 @@ class ArchiveTerms(Terms):
     ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]`` brings
     one back; ``has-backup DATA_DIRECTORY`` prints yes or no, and fails while nobody can know;
     ``timelines DATA_DIRECTORY --from FOLDER`` prints the numbers of those that another site has archived.
+    With ``--require-all`` the first two fail unless every repository answers.
     """
 
     kind: ClassVar[str] = "archive"

@@ -48,6 +48,8 @@ def _canary_line(each: Canary) -> Line:
 def _complaints(each: Backups) -> Iterable[str]:
     if each.shortfall:
         yield f"{each.place}: {clean(each.shortfall)}" + ("" if each.problem else ": run holdfast backup run")
+    if each.fault:
+        yield f"{each.place}: {clean(each.fault)}"
     for begin, end in each.gaps:
         yield f"{each.place}: the archive has a gap: nothing from {_moment(begin)} to {_moment(end)} can be restored"
 

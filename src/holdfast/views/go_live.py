@@ -142,8 +142,8 @@ def _off_site(facts: Facts, fault: Callable[[Backups], str]) -> Outcome:
 
 def _backup(facts: Facts) -> Outcome:
     def fault(each: Backups) -> str:
-        if each.shortfall:
-            return each.shortfall
+        if each.shortfall or each.fault:
+            return each.shortfall or each.fault
         ended = each.backups[-1].ended
         return f"the newest is from {ended:%Y-%m-%d}" if (facts.now - ended).total_seconds() > OVERDUE_AFTER_S else ""
 

@@ -88,6 +88,7 @@ def _backups(database: str, answer: dict[str, Any]) -> Backups:
         proven=time_of(answer["proven"]) if answer["proven"] else None,
         problem=answer["problem"],
         is_cut=answer.get("is_cut", False),
+        fault=answer.get("fault", ""),
     )
 
 

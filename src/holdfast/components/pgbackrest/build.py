@@ -275,7 +275,16 @@ def history(context: Context) -> History | None:
     return History(
         REPOSITORY,
         databases[0].offer.terms.system_user,
-        files=("archive", "archive/*/archive.info*", *wal, "backup", "backup/**/*", "state*", "state/*"),
+        files=(
+            "archive",
+            "archive/*/archive.info*",
+            *wal,
+            "backup",
+            "backup/**/*",
+            "state*",
+            "state/*",
+            "restore-tests/*/*",
+        ),
         immutable=wal,
         keys=("archive/*/archive.info",),
         lock=f"{SPOOL}/upkeep.lock",

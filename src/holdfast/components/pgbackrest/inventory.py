@@ -43,7 +43,8 @@ def _backups(answer: dict[str, Any], place: str) -> Backups:
     newest = min([answer["newest"], *(begin for begin, end in answer["gaps"] if not end)])
     gaps = tuple((time_of(begin), time_of(end)) for begin, end in answer["gaps"] if end)
     until, is_cut = max(time_of(newest), made[0].ended), len(gaps) < len(answer["gaps"])
-    return Backups(answer["stanza"], place, made, until, gaps, proven, answer["error"], is_cut)
+    fault = answer.get("fault", "")
+    return Backups(answer["stanza"], place, made, until, gaps, proven, answer["error"], is_cut, fault=fault)
 
 
 def _backup(answer: dict[str, Any]) -> Backup:

@@ -38,13 +38,14 @@ def read_backup(output: Output, places: Mapping[str, str]) -> Reading:
     facts |= status.proven(tests)
     first = not wrong and "upkeep state" in found and not (newest and all(newest))
     # Nobody waits for the first one: it may take hours.
-    warnings = by_code(((Code.NO_BACKUP_YET, "there is no backup yet" if first else ""), *_damaged_wal(note)))
+    warnings = by_code(((Code.NO_BACKUP_YET, "there is no backup yet" if first else ""), *_damage(note)))
     return Reading(State.DEGRADED if wrong else State.OK, reason="; ".join(wrong), facts=facts, warnings=warnings)
 
 
-def _damaged_wal(note: Mapping[str, Any]) -> Iterator[Warned]:
-    # It lasts until that WAL expires, so it must hold up no gate.
+def _damage(note: Mapping[str, Any]) -> Iterator[Warned]:
+    # It lasts until a member is rebuilt or that WAL expires, so it must hold up no gate.
     for name, each in note.get("kept", {}).items():
+        yield from status.failed(f"of {name.partition(' ')[0]}", each.get("flagged", ""), each["newest"])
         if count := each.get("damaged_wal"):
             what = f"this host's repository has damaged WAL of {name.partition(' ')[0]} (segments: {count})"
             yield (
@@ -75,6 +76,6 @@ def _backups(note: Mapping[str, Any], state: str, now: int, switched: int) -> It
         elif each.get("damaged"):
             what = f"backup {each['damaged']} {subject} is damaged"
             yield Code.RESTORE_TEST_FAILED, f"{what}, and a new full one was made; remove it by expire --set"
-        elif now - switched > status.STALLED_AFTER_S:
+        elif now - switched > status.STALLED_AFTER_S and not each.get("flagged"):
             # One that runs gets a day more: it may also hang.
             yield from status.overdue(subject, each["newest"], now - DAY_S * busy)

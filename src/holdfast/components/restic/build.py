@@ -4,7 +4,15 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from holdfast.components.restic.spec import has_database, looked_after, opens_stores, owners, storages
+from holdfast.components.restic.spec import (
+    has_database,
+    has_outsiders,
+    looked_after,
+    opens_stores,
+    owners,
+    signed_layers,
+    storages,
+)
 from holdfast.components.restic.state import SEALED
 from holdfast.components.restic.storage import way_to
 from holdfast.model.backup import KEY_IS_KEPT
@@ -96,6 +104,7 @@ def build(context: Context) -> tuple[Part, ...]:
         Directory("/var/lib/restic", mode=0o700),
         File(f"{FOLDER}/key", value(KEY), mode=0o600, sensitive=True),
         *(_store_key() if DATABASES in own else ()),
+        *_signing_keys(context),
         *(part for each in own for part in _certificates(each, host, keeps)),
         *(part for each in every for part in _storage(each)),
         _settings(context, own),
@@ -112,6 +121,16 @@ def build(context: Context) -> tuple[Part, ...]:
 def _store_key() -> Iterable[Part]:
     yield Secret(STORE_KEY, length=48, kept=KEY_IS_KEPT)
     yield File(f"{FOLDER}/{DATABASES.name}.key", value(STORE_KEY), mode=0o600, sensitive=True)
+
+
+def _signing_keys(context: Context) -> Iterable[Part]:
+    yield Directory(f"{FOLDER}/signing", mode=0o700)
+    for name in signed_layers(context.spec, context.layer, context.host.name):
+        secret = f"backup/signing/{name}"
+        yield Secret(
+            secret, length=48, kept="existing backups are signed with it. It is useless without access to them"
+        )
+        yield File(f"{FOLDER}/signing/{name}", value(secret), mode=0o600, sensitive=True)
 
 
 def _first_files(name: str) -> Step:
@@ -153,6 +172,7 @@ def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
                 "user": each.user,
                 "shared": each.shared,
                 "standby": each.standby,
+                "has_outsiders": has_outsiders(context.spec, context.layer, each.application),
             }
             for each in applications
         },

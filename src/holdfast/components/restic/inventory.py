@@ -40,8 +40,11 @@ def read_inventory(output: Output) -> tuple[Backups, ...]:
 def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
     proven = time_of(place["proven"]) if place["proven"] else None
     found: dict[str, list[Backup]] = {}
-    for each in place["backups"]:
-        found.setdefault(_name(each["application"], each["host"]), []).append(full_backup(each))
+    faults = {}
+    for backup in place["backups"]:
+        name = _name(backup["application"], backup["host"])
+        found.setdefault(name, []).append(full_backup(backup))
+        faults[name] = f"backup {backup['id']} {backup['fault']}" if backup.get("fault") else ""
     # The first one alone covers the moment at which it ended, no more.
     return tuple(
         Backups(
@@ -51,6 +54,7 @@ def _backups(place: Mapping[str, Any]) -> tuple[Backups, ...]:
             max(made[-1].begun, made[0].ended),
             proven=proven,
             problem=place["error"],
+            fault=faults[name],
         )
         for name, made in found.items()
     )

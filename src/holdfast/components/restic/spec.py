@@ -41,6 +41,18 @@ def opens_stores(spec: Spec, layer: Layer, host: str) -> bool:
     return has_database(spec, host) or (any_database and bool(served(spec, layer, host, keepers(spec))))
 
 
+def signed_layers(spec: Spec, layer: Layer, host: str) -> tuple[str, ...]:
+    """Return the layers whose signing key a host has: its own, and all if it keeps a repository."""
+    keeps_repository = any(repository.host == host for repository in repositories(spec, layer))
+    return owners(spec) if keeps_repository else owners(spec, host)
+
+
+def has_outsiders(spec: Spec, layer: Layer, owner: str) -> bool:
+    """Tell whether a host can add backups in the name of a layer although it neither runs it nor keeps them."""
+    others = set(sources(spec)).difference(spec.layers[owner].hosts)
+    return any(owner not in signed_layers(spec, layer, host) for host in others)
+
+
 def storages(context: Context) -> tuple[str, ...]:
     """Return the off-site repositories to which a member sends the cluster's state."""
     return tuple(each.place for each in looked_after(context) if each.elsewhere)

@@ -17,9 +17,9 @@ from dataclasses import dataclass, replace
 
 from holdfast.host import commands, locks, records
 from holdfast.host.errors import Failed
-from holdfast.host.restore_tests import RestoreTest
+from holdfast.host.restore_tests import RestoreTest, repository_fault
 from holdfast.host.waiting import holds_within
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, is_backup_due, retry_at
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, SKEW_S, is_backup_due, retry_at
 
 from .archive_progress import FOLDER, Archived, BackupRun, Progress, progress, record
 from .catalog import Entry, gaps, is_cut, reach_of, restorable_until
@@ -138,7 +138,9 @@ def survey(facts: Facts, history: str, oldest: int) -> dict[str, Archived]:
     found, now = {}, time.time()
     for repository in facts.places:
         own = [each for each in catalog if each.repository == repository]
-        backup = max((each.begun for each in own if each.full and each.history == history), default=0)
+        times = (entry.begun for entry in own if entry.full and entry.history == history)
+        # One that a wrong clock has dated ahead would keep all further backups from being due.
+        backup = max((begun for begun in times if begun <= now + SKEW_S), default=0)
         reach = reach_of(own, history, oldest)
         found[repository] = Archived(history, now, reach, backup, why=silent.get(repository, ""), listed=now)
     return found
@@ -258,8 +260,10 @@ def listing(repository: str, catalog: Sequence[Entry], problem: str) -> dict[str
     """Return what one repository has: its backups, the latest time that it can restore, and the gaps before that."""
     own = [each for each in catalog if each.repository == repository]
     fulls = sorted((each for each in own if each.full), key=lambda each: each.ended)
+    tests = [not backup.fault for backup in sorted(fulls, key=lambda backup: backup.tested) if backup.tested]
     return {
         "place": repository,
+        "fault": repository_fault(fulls[-1].id, fulls[-1].fault, tests) if fulls else "",
         "problem": problem or ("" if fulls else "no backup yet"),
         "backups": fulls,
         "newest": restorable_until(own, fulls[-1]) if fulls else 0,

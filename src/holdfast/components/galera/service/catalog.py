@@ -26,6 +26,7 @@ class Entry:
 
     ``after``: the number of the last transaction before the file, or before the backup began. ``upto``: that of the
     last one in the file. ``made``: when the file began. What was committed before ``begun`` is in it.
+    ``fault``: what is wrong with a backup. ``tested``: when its last restore test ended, or 0.
     """
 
     repository: str
@@ -41,6 +42,8 @@ class Entry:
     after: int
     upto: int = 0
     made: float = 0
+    fault: str = ""
+    tested: float = 0
 
 
 def entry_of(repository: str, stream: Mapping[str, Any]) -> Entry:
@@ -54,6 +57,8 @@ def entry_of(repository: str, stream: Mapping[str, Any]) -> Entry:
         after=int(words["after"]),
         upto=int(words.get("upto", 0)),
         made=int(words.get("made", 0)),
+        fault=stream.get("fault", ""),
+        tested=stream.get("tested", 0),
     )
 
 
@@ -72,7 +77,7 @@ def last_backup(catalog: Sequence[Entry], silent: Mapping[str, str]) -> Entry | 
     ``silent``: why repositories did not answer. Raises NoBackupError: one of those may have the only backup.
     """
     if fulls := [each for each in catalog if each.full]:
-        return max(fulls, key=lambda each: each.ended)
+        return base_of(catalog, RecoveryTarget(max(fulls, key=lambda each: each.ended).history))
     if silent:
         raise NoBackupError(f"nobody knows whether there are backups: {'; '.join(silent.values())}")
     if catalog:
@@ -80,13 +85,24 @@ def last_backup(catalog: Sequence[Entry], silent: Mapping[str, str]) -> Entry | 
     return None
 
 
-def base_of(catalog: Iterable[Entry], target: RecoveryTarget) -> Entry:
-    """Return the backup from which a recovery target is reached soonest. Raises NoBackupError."""
+def base_of(catalog: Sequence[Entry], target: RecoveryTarget) -> Entry:
+    """Return the backup from which a recovery target is reached soonest. Raises NoBackupError.
+
+    An older clean backup comes before a flagged one, unless binlog is missing between them: that would lose commits.
+    """
     found = [each for each in catalog if each.full and each.history == target.history]
     able = [each for each in found if not target.at or each.ended <= target.at]
     if not able:
         raise NoBackupError("no backup ended before the recovery target" if found else "there is no backup")
-    return max(able, key=lambda each: each.ended)
+    # By transaction first: a clock may have been wrong.
+    able.sort(key=lambda backup: (backup.after, backup.ended), reverse=True)
+    clean = next((backup for backup in able if not backup.fault), able[0])
+    return clean if last_reachable(catalog, clean) >= able[0].after else able[0]
+
+
+def last_reachable(catalog: Iterable[Entry], base: Entry) -> int:
+    """Return the last transaction that a recovery from a backup can reach."""
+    return max((base.after, *(binlog.upto for binlog in binlogs_after(catalog, base, base.after))))
 
 
 def binlogs_after(catalog: Iterable[Entry], base: Entry, number: int) -> tuple[Entry, ...]:
@@ -110,7 +126,7 @@ def restorable_until(catalog: Iterable[Entry], base: Entry) -> float:
 
 def is_cut(catalog: Sequence[Entry], base: Entry) -> bool:
     """Tell whether the binlog behind a backup has a gap, and goes on after it."""
-    reach = max((base.after, *(each.upto for each in binlogs_after(catalog, base, base.after))))
+    reach = last_reachable(catalog, base)
     return any(each.history == base.history and each.after > reach for each in catalog)
 
 

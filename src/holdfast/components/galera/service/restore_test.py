@@ -6,6 +6,7 @@ now     the same, within the limits of the weekly unit; prints the result
 
 import sys
 import time
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -18,13 +19,13 @@ from .accounts import patterns
 from .archive import archive_binlogs, last_transaction
 from .archive_progress import progress, record
 from .catalog import Entry, base_of, is_cut, without_newest_backup
-from .facts import USER, Facts, facts_for_root
+from .facts import COPIES, USER, Facts, facts_for_root
 from .peers import state_of
-from .restored_copy import sql, temporary_copy
+from .restored_copy import copy_in, recover, sql
 from .roles import WRITER
 from .session import identifier
 from .state import RecoveryTarget
-from .store import as_server, read_catalog
+from .store import as_server, read_catalog, upload
 
 UNIT, READER = "galera-proof.service", "holdfast_reader"
 # Three runs of the archivist.
@@ -66,7 +67,11 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     if repository in turns:
         catalog = list(without_newest_backup(catalog, history))
         record(replay_next=turns - {repository})
-    with temporary_copy(facts, "proof", RecoveryTarget(history), catalog) as (socket, number):
+    target = RecoveryTarget(history)
+    base = base_of(catalog, target)
+    publish = partial(record_test_result, facts, base)
+    with copy_in(COPIES / "proof").temporary(base.data_bytes) as folder, restore_tests.publishing_result(publish):
+        socket, number = folder / "socket", recover(facts, folder, target, catalog)
         if number < committed:
             raise Failed(f"the restored data end at transaction {number}, but {committed} were committed")
         tables = check_tables(socket)
@@ -78,6 +83,13 @@ def restore_and_read(facts: Facts, history: str, repository: str) -> str:
     return f"{tables} tables read, up to transaction {number}"
 
 
+def record_test_result(facts: Facts, backup: Entry, passed: bool) -> None:
+    """Store the result of a test beside the backup. Raises Failed."""
+    # Version 1.0.0 takes every stream for binlog, and needs the first two tags.
+    tags = (f"history={backup.history}", "after=0", f"passed={'yes' if passed else 'no'}")
+    upload(facts, backup.repository, "test", backup.id, tags, "echo")
+
+
 def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
     """Return what a repository has, once a gap behind its newest backup has had time to close. Raises Failed.
 
@@ -87,7 +99,8 @@ def settled_catalog(facts: Facts, history: str, repository: str) -> list[Entry]:
         listed, silent = read_catalog(facts)
         if repository in silent:
             raise Failed(silent[repository])
-        catalog = [each for each in listed if each.repository == repository]
+        # Unlike a restore, a test must not avoid flagged backups.
+        catalog = [replace(entry, fault="") for entry in listed if entry.repository == repository]
         if not is_cut(catalog, base_of(catalog, RecoveryTarget(history))):
             break
     return catalog

@@ -74,6 +74,8 @@ def copy_in(folder: Path) -> RestoredCopy:
 def recover(facts: Facts, folder: Path, target: RecoveryTarget, catalog: Sequence[Entry]) -> int:
     """Recover into an empty folder, and leave a server running there; return its last transaction. Raises Failed."""
     base = base_of(catalog, target)
+    if base.fault:
+        print(f"backup {base.id} {base.fault}, but no clean one leads to the recovery target", flush=True)
     download(facts, base, "mbstream", "--extract", "--directory", str(folder), folder=target.folder)
     as_server("mariadb-backup", "--prepare", "--use-memory=256M", f"--target-dir={folder}")
     number = position_of(facts, folder)

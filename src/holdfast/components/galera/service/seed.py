@@ -28,6 +28,8 @@ from .state import DONE, SEED, RecoveryTarget, Restore, Seeding, sparse
 from .store import FACTS, TOOL, as_server, read_catalog
 
 PAUSE_S = 1.0
+# By this file an operator accepts the backups of the repositories that answer.
+SKIP_UNREACHABLE = SEED_BEFORE.with_name("skip-unreachable")
 
 
 def main(facts: Facts, standby: str = "", other_folder: str = "") -> None:
@@ -58,11 +60,15 @@ def allow_empty() -> None:
 def seed(facts: Facts, other_folder: str) -> None:
     """Have the member start with what the backups have, or empty if there are none. Raises Failed."""
     catalog, silent = read_catalog(facts)
+    if silent and any(entry.full for entry in catalog) and not SKIP_UNREACHABLE.exists():
+        way = f"to use the others, run this on {facts.own}: touch {SKIP_UNREACHABLE}"
+        raise Failed(f"a repository that may have newer data cannot be read: {'; '.join(silent.values())}; {way}")
     base = last_backup(catalog, silent)
     if other_folder:
         theirs, unanswered = read_catalog(facts, other_folder)
         other_s = max((each.ended for each in theirs if each.full), default=0)
-        refuse_outdated(base.ended if base else 0, other_s, other_folder, unanswered.values())
+        own_s = max((entry.ended for entry in catalog if entry.full), default=0)
+        refuse_outdated(own_s, other_s, other_folder, unanswered.values())
     if base is None:
         print("no repository has a backup: this is a new database")
         allow_empty()
@@ -96,6 +102,7 @@ def start_with(facts: Facts, job: Restore) -> None:
     put_in_place(facts, job)
     as_server(TOOL, "datadir", FACTS, "seeded")
     mark(job, DONE)
+    files.remove(SKIP_UNREACHABLE)
     start_server()
     as_server("rm", "-rf", "--", str(FORMER))
 

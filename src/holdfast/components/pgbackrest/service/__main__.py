@@ -17,6 +17,7 @@ pgbackrest-tool list [--try]      the contents of all repositories that this hos
                                   archives a WAL segment at once, and checks that it arrives in each
 
 With --from FOLDER, restore, open, give, dump and list read another site's folder in the storages elsewhere.
+With --require-all, restore and has-backup fail unless every repository answers.
 """
 
 import argparse
@@ -39,8 +40,8 @@ from .wal import refill
 AS_ROOT = ("prove-now", "open", "give", "dump")
 
 
-def main() -> None:
-    """Do what the words ask for; what fails is said in one sentence."""
+def parse_arguments() -> argparse.Namespace:
+    """Return the arguments of the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="verb", required=True)
     for name in ("run", "refill", "prove", "prove-now"):
@@ -66,15 +67,26 @@ def main() -> None:
     partial.add_argument("--part", nargs="+", required=True)
     for verb in (restoring, opening, partial, verbs.choices["list"], verbs.choices["timelines"]):
         verb.add_argument("--from", dest="folder", default="")
-    given = parser.parse_args()
+    for verb in (restoring, opening, partial):
+        verb.add_argument("--lineage", default="", help="what the database's own program checks after the replay")
+    for verb in (restoring, verbs.choices["has-backup"]):
+        verb.add_argument("--require-all", action="store_true")
+    return parser.parse_args()
+
+
+def main() -> None:
+    """Do what the words ask for; what fails is said in one sentence."""
+    given = parse_arguments()
     if given.verb not in AS_ROOT:
         commands.become((FOLDER / "tls").owner())
         os.chdir("/")
     try:
         if given.verb == "restore":
-            restore(given.data, given.what, given.target, given.repo, given.database, given.timeline, given.folder)
+            target = (given.what, given.target, given.repo, given.database, given.timeline, given.folder)
+            restore(given.data, *target, require_all=given.require_all, lineage=given.lineage)
         elif given.verb == "has-backup":
-            print("yes" if is_backed_up(given.data, databases()[stanza_of(given.data)].other_folder) else "no")
+            other_folder = databases()[stanza_of(given.data)].other_folder
+            print("yes" if is_backed_up(given.data, other_folder, require_all=given.require_all) else "no")
         elif given.verb == "timelines":
             print(*timelines_in(given.data, given.folder))
         elif given.verb == "prove":
@@ -85,6 +97,7 @@ def main() -> None:
             wanted = (
                 *given.wanted,
                 f"--from={given.folder}",
+                f"--lineage={given.lineage}",
                 *(("--timeline", given.timeline) if given.timeline else ()),
             )
             if given.verb == "open":

@@ -10,7 +10,16 @@ from tempfile import NamedTemporaryFile
 
 from holdfast.host import disks, locks, records
 from holdfast.host.errors import Failed
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_backup_due, is_due, retry_at
+from holdfast.model.backup_schedule import (
+    DATA_TIMEOUT_S,
+    DAY_S,
+    SKEW_S,
+    WEEK_S,
+    is_backup_due,
+    is_due,
+    retention_start,
+    retry_at,
+)
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, DISK_NEARLY_FULL_PERCENT
 
 from .cluster_state import upload_state
@@ -25,12 +34,13 @@ from .engine import (
     info,
     newest_end,
     pgbackrest,
-    reachable_settings,
     repositories,
     settings,
     stanzas,
 )
+from .flags import faults_of, flag_backup, newest_fault, read_test_results
 from .restoring import history_of
+from .sources import is_sound, mark_corrupt_sources, reachable_sources, write_settings
 from .wal import gaps, limit_archive, segments
 
 # One backup at a time; and the `Upkeep` that the probe reads.
@@ -39,14 +49,17 @@ LOCK, UPKEEP = SPOOL / "upkeep.lock", SPOOL / "note.json"
 WAL_LOST_AFTER_S = 600.0
 # A backup that has been refused for so long may fill the disk as far as WAL may.
 NEEDED_AFTER_S = 2 * DAY_S
+# A flagged backup is followed by a full one, but not day after day: nothing expires meanwhile.
+MAX_FLAGGED_FULLS = 3
 INVALID = re.compile(r"backup: (\S+), status: invalid")
 WAL_CHECKED = re.compile(r"total WAL checked: (\d+), total valid WAL: (\d+)")
 # A new leader's control file names the old timeline until its first checkpoint. The refused backup has forced one.
 OLD_TIMELINE = "does not match pg_control timeline"
+NO_PRIMARY = "unable to find primary cluster"
 # A database that is down, or only just being made, is no fault of the backups, and reported by others. WAL that
 # arrives just now locks the repository for a moment.
 NOT_OURS = (
-    "unable to find primary cluster",
+    NO_PRIMARY,
     "archive_mode must be enabled",
     "unable to acquire lock",
     OLD_TIMELINE,
@@ -55,10 +68,11 @@ NOT_OURS = (
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """One database in one repository: when its ``newest`` backup ended; ``why`` the last one failed.
+    """One database in one repository: when its ``newest`` clean backup ended; ``why`` the last one failed.
 
     ``again``: when that may be retried. ``looked``: when the WAL was last searched for gaps. ``verified``: when all
     files were last read; ``damaged``: the label of a backup that failed then; ``damaged_wal``: how many segments did.
+    ``flagged``: what is wrong with the very last backup.
     """
 
     why: str = ""
@@ -68,6 +82,7 @@ class Progress:
     verified: float = 0
     damaged: str = ""
     damaged_wal: int = 0
+    flagged: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +101,9 @@ def back_up_now() -> None:
         known = {name: Progress(damaged=each.damaged, damaged_wal=each.damaged_wal) for name, each in before.items()}
         found = {name: try_backup(*each, "full", known.get(name, Progress())) for name, each in served().items()}
         records.write(UPKEEP, Upkeep(time.time(), found))
-    if failures := [f"{name}: {each.why}" for name, each in found.items() if each.why]:
+    if failures := [
+        f"{name}: {why}" for name, progress in found.items() if (why := progress.why or progress.flagged)
+    ]:
         raise Failed("; ".join(failures))
 
 
@@ -138,6 +155,8 @@ def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, swi
         made = current_backups(answer)
         # The WAL that the other site wrote is not in this archive.
         kind = "full" if newest_end(made) < switched else due_kind(made, now, schedule)
+        if kind == "incr" and needs_new_base(made, read_test_results(OWN, stanza, number)):
+            kind = "full"
         if known.damaged not in [each["label"] for each in made]:
             known = replace(known, damaged="")
         if not kind and now - known.looked > WAL_LOST_AFTER_S:
@@ -148,7 +167,7 @@ def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, swi
     except Failed as error:
         return replace(known, why=str(error))
     if not kind:
-        return replace(known, why="", newest=newest_end(made))
+        return with_newest(known, made)
     found = try_backup(stanza, number, kind, known)
     if any(words in found.why for words in NOT_OURS):
         # No pause: the timer may have come just before the promotion that `site switch` waits for.
@@ -156,8 +175,26 @@ def back_up_if_due(stanza: str, number: int, schedule: str, known: Progress, swi
     return found if found.why else verify_if_due(stanza, number, found)
 
 
+def with_newest(progress: Progress, backups: list[Info]) -> Progress:
+    """Return the progress of a repository that has these backups, after a run without errors."""
+    faults = faults_of(backups, {})
+    clean = [backup for backup in backups if backup["label"] not in faults]
+    return replace(progress, why="", newest=newest_end(clean), flagged=newest_fault(backups, {}))
+
+
+def needs_new_base(backups: list[Info], tests: dict[str, bool]) -> bool:
+    """Tell whether the next backup should be a full one, because an incremental one would inherit a fault."""
+    faults = faults_of(backups, tests)
+    fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
+    flagged_fulls = sum(label in faults for label in fulls[-MAX_FLAGGED_FULLS:])
+    return backups[-1]["label"] in faults and flagged_fulls < MAX_FLAGGED_FULLS
+
+
 def due_kind(made: list[Info], now: float, schedule: str) -> str:
     """Return the kind of backup that is due: "full" once a week, "incr" on other days, or "" for none."""
+    if made and made[-1]["timestamp"]["start"] > now + SKEW_S:
+        # A clock was wrong. pgBackRest refuses and says so, which is better than no backups in silence.
+        return "full"
     if made and not is_backup_due(now, schedule, made[-1]["timestamp"]["start"]):
         return ""
     last_full = max((each["timestamp"]["start"] for each in made if each["type"] == "full"), default=0)
@@ -180,6 +217,10 @@ def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
     try:
         # It ends with 0 whatever it finds.
         said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_TIMEOUT_S)
+        for label in INVALID.findall(said):
+            # One without a readable manifest takes no annotation, and cannot be restored either.
+            with suppress(Failed):
+                flag_backup(stanza, number, label, "has damaged files in the repository")
     except Failed as error:
         print(f"{stanza}: the backups cannot be verified: {error}", flush=True)
         return known
@@ -198,20 +239,41 @@ def try_backup(stanza: str, number: int, kind: str, known: Progress) -> Progress
     begun = time.time()
     try:
         back_up(stanza, number, kind)
-        return replace(known, why="", newest=newest_end(current_backups(info(OWN, stanza, number))))
+        expire(stanza, number)
+        return with_newest(known, current_backups(info(OWN, stanza, number)))
     except Failed as error:
         print(f"{stanza}: {error}", flush=True)
         return replace(known, why=str(error), again=retry_at(begun, time.time(), was_retry=bool(known.why)))
 
 
-def within_room(path: Path, stanza: str, number: int, *words: str) -> None:
-    """Run a backup; one that would fill this host's disk is cut off and removed. Raises Failed."""
+def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
+    """Remove the backups and WAL before the clean full backup that the retention needs. Raises Failed."""
+    backups = [backup for answer in info(OWN, stanza, number) for backup in answer["backup"]]
+    tests = read_test_results(OWN, stanza, number)
+    if newest_fault(backups, tests):
+        return
+    faults = faults_of(backups, tests)
+    clean_ends = {backup["label"]: backup["timestamp"]["stop"] for backup in backups if backup["label"] not in faults}
+    option = f"repo{number}-retention-full"
+    keep_s = settings(OWN).getint("global", option) * DAY_S
+    # On a full disk the pause in the backups must count: only expiry can end it.
+    start = retention_start(() if is_disk_full else clean_ends.values(), time.time(), keep_s)
+    fulls = [backup["label"] for backup in backups if backup["type"] == "full"]
+    base = max((index for index, label in enumerate(fulls) if clean_ends.get(label, start) < start), default=None)
+    # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
+    count = len(fulls) + 1 if base is None else len(fulls) - base
+    retention = (f"--{option}-type=count", f"--{option}={count}")
+    pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_TIMEOUT_S)
+
+
+def within_room(path: Path, stanza: str, number: int, *words: str) -> str:
+    """Run a backup, and return its warnings. One that would fill this host's disk is removed. Raises Failed."""
     folder = local_folders().get(number)
     argv, limit = (PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), BACKUPS_REFUSED_PERCENT
     if folder and disks.refuses_backups(folder):
         limit_archive(folder, is_open=True)
         try:
-            pgbackrest(path, stanza, f"--repo={number}", "expire", timeout_s=DATA_TIMEOUT_S)
+            expire(stanza, number, is_disk_full=True)
         finally:
             limit_archives()
         # WAL goes on arriving, and expires only behind a newer backup.
@@ -224,7 +286,7 @@ def within_room(path: Path, stanza: str, number: int, *words: str) -> None:
         return disks.refuses_backups(folder, limit) if folder else ""
 
     try:
-        checked(disks.run_backup(argv, DATA_TIMEOUT_S, refusal))
+        return checked(disks.run_backup(argv, DATA_TIMEOUT_S, refusal))
     except disks.NoRoom:
         # A backup gets its manifest last. No other one runs: we hold the lock.
         for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():
@@ -238,20 +300,43 @@ def back_up(stanza: str, number: int, kind: str) -> None:
     if not any(found["archive"] for found in info(OWN, stanza, number)):
         pgbackrest(OWN, stanza, "stanza-create", timeout_s=STANZA_TIMEOUT_S)
     begun = time.monotonic()
-    argv: tuple[str, ...] = (f"--repo={number}", f"--type={kind}", "backup")
+    sources = reachable_sources(stanza)
+    if not sources:
+        raise Failed(NO_PRIMARY)
+    sound = [source for source in sources if is_sound(stanza, source)]
+    suspect = [source for source in sources if source not in sound]
+    # Pages that are kept from an aborted backup are not checked again, and may be a corrupt member's.
+    argv = (f"--repo={number}", f"--type={kind}", *(("--no-resume",) if suspect else ()), "backup")
     with NamedTemporaryFile("w", dir=SPOOL) as file:
-        reachable_settings(OWN, stanza).write(file, space_around_delimiters=False)
-        file.flush()
+        path = Path(file.name)
+        write_settings(path, stanza, sound or suspect)
         try:
-            within_room(Path(file.name), stanza, number, *argv)
+            output = run_backup(path, stanza, number, argv)
         except Failed as error:
-            if "do not match stanza" in str(error):
-                # The database was initialised again. The backups of the old one expire like any others.
-                pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
-            elif "timeout before standby" in str(error):
-                # `backup-standby=prefer` turns to the leader when no replica answers, but not when one lags.
-                argv = ("--backup-standby=n", *argv)
-            elif OLD_TIMELINE not in str(error):
+            if NO_PRIMARY not in str(error) or not (sound and suspect):
                 raise
-            within_room(Path(file.name), stanza, number, *argv)
-    print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
+            # The leader must take part even if it is corrupt. The tables are still read from a sound replica.
+            write_settings(path, stanza, [*sound, *suspect])
+            output = run_backup(path, stanza, number, argv)
+    if damage := mark_corrupt_sources(stanza, sources, output):
+        label = current_backups(info(OWN, stanza, number))[-1]["label"]
+        flag_backup(stanza, number, label, f"has {damage}")
+        print(f"{stanza}: backup {label} has {damage}", flush=True)
+    else:
+        print(f"{stanza}: {kind} backup made in {time.monotonic() - begun:.0f} s", flush=True)
+
+
+def run_backup(path: Path, stanza: str, number: int, argv: tuple[str, ...]) -> str:
+    """Run a backup, a second time if its error has a remedy, and return its warnings. Raises Failed."""
+    try:
+        return within_room(path, stanza, number, *argv)
+    except Failed as error:
+        if "do not match stanza" in str(error):
+            # The database was initialised again. The backups of the old one expire like any others.
+            pgbackrest(OWN, stanza, "stanza-upgrade", timeout_s=STANZA_TIMEOUT_S)
+        elif "timeout before standby" in str(error):
+            # `backup-standby=prefer` turns to the leader when no replica answers, but not when one lags.
+            argv = ("--backup-standby=n", *argv)
+        elif OLD_TIMELINE not in str(error):
+            raise
+        return within_room(path, stanza, number, *argv)

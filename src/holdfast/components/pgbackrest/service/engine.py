@@ -3,7 +3,6 @@
 import configparser
 import json
 import re
-import socket
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -65,20 +64,6 @@ def settings_from(folder: str, path: Path = DATABASES) -> Path:
     found.write(text, space_around_delimiters=False)
     files.replace(derived, text.getvalue(), 0o600)
     return derived
-
-
-def reachable_settings(path: Path, stanza: str) -> configparser.ConfigParser:
-    """Return the settings without hosts of a database that are off: the engine would wait minutes for each."""
-    found = settings(path)
-    own = found[stanza]
-    for name in [each for each in own if re.fullmatch(r"pg\d+-host", each)]:
-        try:
-            socket.create_connection((own[name], int(own[f"{name}-port"])), CONNECT_TIMEOUT_S).close()
-        except OSError:
-            number = name.removesuffix("host")
-            for each in [each for each in own if each.startswith(number)]:
-                del own[each]
-    return found
 
 
 def identity(path: Path, number: int) -> str:

@@ -28,6 +28,7 @@ from .engine import (
     settings_from,
     stanzas,
 )
+from .flags import newest_fault, read_test_results
 from .wal import gaps, segments
 
 # The errors of a repository that answers, and has no backup.
@@ -40,7 +41,7 @@ CHECK_LOCKS = defaultdict[str, Lock](Lock)
 class Listing:
     """What one repository has of one database. ``proven``: when a restore test of it last passed on this host.
 
-    ``newest``: see `archived_until`; ``gaps``: see `unrestorable`.
+    ``newest``: see `archived_until`; ``gaps``: see `unrestorable`; ``fault``: see `repository_fault`.
     """
 
     stanza: str
@@ -50,6 +51,7 @@ class Listing:
     newest: float = 0
     gaps: list[tuple[float, float]] = field(default_factory=list)
     error: str = ""
+    fault: str = ""
 
 
 def list_repositories(thorough: bool = False, folder: str = "") -> list[Listing]:
@@ -71,7 +73,8 @@ def list_repository(path: Path, stanza: str, number: int, thorough: bool = False
             return replace(listing, error=why_none(found))
         there = segments(path, stanza, number)
         newest = archived_until(path, stanza, made, there)
-        listing = replace(listing, backups=made, newest=newest, gaps=unrestorable(made, there))
+        fault = newest_fault(made, read_test_results(path, stanza, number))
+        listing = replace(listing, backups=made, newest=newest, gaps=unrestorable(made, there), fault=fault)
         if thorough and leads(stanza):
             check = (f"--archive-timeout={QUERY_TIMEOUT_S}", "check")
             with CHECK_LOCKS[stanza]:

@@ -2,6 +2,7 @@
 
 import json
 import time
+from functools import partial
 
 from holdfast.host import records, restore_tests
 from holdfast.host.errors import Failed
@@ -11,6 +12,7 @@ from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import utc
 
 from .engine import DATABASES, RESTORE_TESTS, Info, identity, leads, newest_end, read_restore_tests, settings
+from .flags import record_test_result
 from .listing import EMPTY, Listing, list_repositories, list_repository
 from .restored_copy import copy_of, databases, restore_into
 
@@ -58,7 +60,9 @@ def restore_and_read(stanza: str, number: int) -> str:
     backups = wait_for_wal(stanza, number, committed).backups
     database = databases()[stanza]
     questions = [word for pair in database.questions.items() for word in pair]
-    with copy_of(stanza, "proof").temporary(backups[-1]["info"]["size"]) as folder:
+    publish = partial(record_test_result, stanza, number, backups[-1]["label"])
+    copy = copy_of(stanza, "proof")
+    with copy.temporary(backups[-1]["info"]["size"]) as folder, restore_tests.publishing_result(publish):
         restore_into(folder, stanza, "latest", "--repo", str(number))
         found = json.loads(run(database.program, "check", str(folder), *questions))
     until = restored_until(found["until"], backups)

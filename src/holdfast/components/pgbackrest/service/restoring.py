@@ -1,7 +1,7 @@
 """Restoring a data directory from the repositories."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -28,8 +28,9 @@ from .engine import (
     settings_from,
     stanzas,
 )
+from .flags import faults_of, read_test_results
 from .listing import why_none
-from .wal import LAST_SEGMENT, STORED, WAL_FOLDER, list_folders
+from .wal import LAST_SEGMENT, STORED, WAL_FOLDER, gaps, list_folders, segments
 
 # What a repository says that is well, but has no backup of a database: it does not know it, or has only its WAL.
 NO_BACKUP = (1, 2)
@@ -67,18 +68,26 @@ def restore(
     database: str = "",
     timeline: int | None = None,
     folder: str = "",
+    *,
+    require_all: bool = False,
+    lineage: str = "",
 ) -> None:
     """Restore a data directory. A server that starts there replays the WAL up to the target, and is then promoted.
 
     ``timeline``: where the target is, when it is not on the one that led to the present. ``folder``: another site's.
+    ``repository``: use only that one, and its newest backup even if that is flagged, as a restore test must.
+    ``require_all``: fail unless every repository answers. ``lineage``: passed on to the database's own program.
     """
     if bool(target) != (what in ("time", "xid", "lsn")):
         raise Failed(f"restore to {what} takes {'no' if target else 'a'} target")
     stanza, path = database or stanza_of(data), settings_from(folder)
     answered, reasons = ask_repositories(stanza, [repository] if repository else repositories(path), path)
+    if require_all and (unknown := reasons + unreadable(answered)):
+        raise Failed("; ".join(unknown))
     reasons += [f"{location_of(n)}: {why_none([each])}" for n, each in answered.items() if not each["db"]]
     histories = {number: history_of(stanza, number, each, timeline, path) for number, each in answered.items()}
-    if not (backups := candidates(answered, what, target, timeline, histories)):
+    choose = partial(candidates, what=what, target=target, timeline=timeline, histories=histories)
+    if not (backups := choose(answered)):
         raise Failed("; ".join(("no repository has a backup from before the recovery target", *reasons)))
     for reason in reasons:
         print(f"restoring without a repository that may have newer data: {reason}")
@@ -93,18 +102,46 @@ def restore(
     recovery = [] if what == "latest" else [f"--type={what}", "--target-action=promote"]
     recovery += [f"--target={target}"] if target else []
     recovery.append(f"--recovery-option=restore_command={restore_command(data, stanza, usable, path)}")
-    backup = restore_first(
-        data, stanza, {n: each for n, each in backups.items() if n in usable}, recovery, timeline, path
-    )
-    records.write(Path(data, ARCHIVE_END), {"segment": segment, "backup_s": restorable_from(backup)})
+    choices = list(backups.items()) if repository else clean_first(stanza, usable, choose, path)
+    backup = restore_first(data, stanza, choices, recovery, timeline, path)
+    end = {"segment": segment, "backup_s": restorable_from(backup), "lineage": lineage}
+    records.write(Path(data, ARCHIVE_END), end)
+
+
+def clean_first(
+    stanza: str, answered: Mapping[int, Info], choose: Callable[[Mapping[int, Info]], dict[int, Info]], path: Path
+) -> list[tuple[int, Info]]:
+    """Return the backups to try, each with its repository. ``choose``: `candidates` for the target. Raises Failed.
+
+    An older clean backup comes before a flagged one, unless WAL is missing between them: that would lose commits.
+    """
+    faults, unflagged = {}, {}
+    for number, answer in answered.items():
+        faults[number] = faults_of(answer["backup"], read_test_results(path, stanza, number))
+        kept = [backup for backup in answer["backup"] if backup["label"] not in faults[number]]
+        unflagged[number] = answer | {"backup": kept}
+    newest, clean = list(choose(answered).items()), list(choose(unflagged).items())
+    number, first = newest[0]
+    if fault := faults[number].get(first["label"]):
+        print(f"backup {first['label']} on {location_of(number)} {fault}: it is used only if no clean one will do")
+        archived = {name for number in answered for name in segments(path, stanza, number)}
+        missing = gaps(name for name in archived if name <= first["archive"]["start"])
+        unbroken_from = max((after for _, after in missing), default="")
+        clean = [(number, backup) for number, backup in clean if backup["archive"]["start"] >= unbroken_from]
+    return [*clean, *(choice for choice in newest if choice not in clean)]
 
 
 def restore_first(
-    data: str, stanza: str, backups: Mapping[int, Info], recovery: Sequence[str], timeline: int | None, path: Path
+    data: str,
+    stanza: str,
+    backups: Iterable[tuple[int, Info]],
+    recovery: Sequence[str],
+    timeline: int | None,
+    path: Path,
 ) -> Info:
     """Restore the first of these backups that can be, and return it. Raises Failed with the reasons of all."""
     reasons = []
-    for number, backup in backups.items():
+    for number, backup in backups:
         words: tuple[str, ...] = (
             f"--pg1-path={data}",
             "--delta",
@@ -137,7 +174,9 @@ def candidates(
 
     def leads_there(backup: Info, answer: Info) -> bool:
         # A repository may have missed a timeline that another one of the same database has.
-        known = (each for number, each in histories.items() if system_of(answered[number]) == system_of(answer))
+        known = (
+            histories.get(n, History()) for n, other in answered.items() if system_of(other) == system_of(answer)
+        )
         history = max(known, key=lambda each: (each.timeline, -each.until), default=History())
         return precedes(backup, what, target, timeline) and not history.has_abandoned(backup)
 
@@ -236,14 +275,14 @@ def ask_repositories(
     return answered, [each for each in answers.values() if isinstance(each, str)]
 
 
-def is_backed_up(data: str, other_folder: str = "") -> bool:
+def is_backed_up(data: str, other_folder: str = "", *, require_all: bool = False) -> bool:
     """Tell whether any repository has a backup of the database that belongs into a folder.
 
-    Raises Failed when none has, but some did not answer: they may have the only one. Raises OutdatedError when the
-    other site may have a newer one, in ``other_folder``.
+    Raises Failed when some did not answer, and none has one or ``require_all``: they may have the newest. Raises
+    OutdatedError when the other site may have a newer one, in ``other_folder``.
     """
     found, reasons = with_backups(stanza_of(data), DATABASES)
-    is_unknown = reasons and not found
+    is_unknown = reasons and (require_all or not found)
     if other_folder:
         theirs, unanswered = with_backups(stanza_of(data), settings_from(other_folder))
         refuse_outdated(last_backup_s(found), last_backup_s(theirs), other_folder, () if is_unknown else unanswered)
@@ -255,12 +294,17 @@ def is_backed_up(data: str, other_folder: str = "") -> bool:
 def with_backups(stanza: str, path: Path) -> tuple[dict[int, Info], list[str]]:
     """Return the answers of the repositories that have a backup, and why it is unknown of others."""
     answered, reasons = ask_repositories(stanza, repositories(path), path)
-    reasons += [
-        f"{location_of(number)}: {each['status']['message']}"
-        for number, each in answered.items()
-        if each["status"]["code"] not in (0, *NO_BACKUP)
-    ]
+    reasons += unreadable(answered)
     return {number: each for number, each in answered.items() if each["status"]["code"] == 0}, reasons
+
+
+def unreadable(answered: Mapping[int, Info]) -> list[str]:
+    """Return the errors of the repositories whose answer does not say whether they have backups."""
+    return [
+        f"{location_of(number)}: {why_none([answer])}"
+        for number, answer in answered.items()
+        if answer["status"]["code"] not in (0, *NO_BACKUP)
+    ]
 
 
 def timelines_in(data: str, folder: str) -> list[int]:

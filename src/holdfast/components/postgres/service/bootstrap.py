@@ -2,7 +2,7 @@
 
 Patroni runs it on one member when there is no database yet. If there is a backup under this name, all servers were
 lost, and the latest state is restored. An empty database is created only if every repository says that it has no
-backup. Until all have answered this program waits, and says for what: a guess could open an empty shop.
+backup. Until all have answered this program waits, and says for what: a guess could open an empty or outdated shop.
 """
 
 import sys
@@ -40,9 +40,15 @@ def empty_marker(facts: Facts) -> Path:
     return Path(f"{facts.data}.empty")
 
 
+def partial_marker(facts: Facts) -> Path:
+    """Return the file by which an operator accepts the backups of the repositories that answer."""
+    return Path(f"{facts.data}.skip-unreachable")
+
+
 def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     """Restore the data directory, or create it. Raises Failed."""
-    has_backup = not empty_marker(facts).exists() and is_backed_up(facts)
+    scope = () if partial_marker(facts).exists() else ("--require-all",)
+    has_backup = not empty_marker(facts).exists() and is_backed_up(facts, *scope)
     # `start.py` finds this after a power cut.
     unfinished, data = Path(facts.unfinished), Path(facts.data)
     files.replace(unfinished, "")
@@ -51,7 +57,7 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
         print("this database has backups: restoring its latest state", flush=True)
         write_note(facts, restored_to="")
         # Nothing better is left than what comes before a gap, and nobody may be there to choose.
-        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest", up_to_gap=True)
+        reached = Recovery(facts.programs, data, Path(facts.run), facts.archive).run("latest", *scope, up_to_gap=True)
         print(reached)
         write_note(facts, restored_to=reached.rpartition("at log time ")[2])
     else:
@@ -61,16 +67,20 @@ def bootstrap(facts: Facts, options: Sequence[str]) -> None:
     # A marker that came back after a power cut would have the data removed, with all that was committed since.
     files.flush(data)
     files.remove(unfinished)
+    files.remove(partial_marker(facts))
 
 
-def is_backed_up(facts: Facts) -> bool:
+def is_backed_up(facts: Facts, *options: str) -> bool:
     """Tell whether there is a backup. Raises Failed while that is unknown."""
-    done = commands.run((facts.archive, "has-backup", facts.data), TIMEOUT_S)
+    done = commands.run((facts.archive, "has-backup", facts.data, *options), TIMEOUT_S)
     if not done.ok:
         why = (done.stderr or done.stdout).strip()
         if done.exit_code == OutdatedError.EXIT_CODE:
             raise OutdatedError(why)
-        way = f"if it never had any, run this on {facts.name}: touch {empty_marker(facts)}"
+        way = (
+            f"to use the other repositories, which may be older, run this on {facts.name}: "
+            f"touch {partial_marker(facts)}; if it never had any backups: touch {empty_marker(facts)}"
+        )
         raise Failed(f"nobody knows whether there are backups: {why}; {way}")
     return done.stdout.strip() == "yes"
 

@@ -9,12 +9,13 @@ restic-files mend FOLDER    repair what dead processes and power cuts have left 
 restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clients when the disk is nearly full
 restic-files list           the backups in every repository, as JSON
 restic-files state          upload the cluster's sealed state to the storages that this host keeps, if it is new
-restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: take a repository
-                            that does not answer for one without backups
+restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: do without
+                            repositories that do not answer, and without backups that may be forged
 restic-files restore APP TARGET [--missing]   restore its files; TARGET is a time in ISO 8601, or latest, or undo
 
 For databases that make their own backups:
 restic-files keep REPOSITORY OWNER full|log NAME [KEY=VALUE…] -- COMMAND…   store a command's output, unless it fails
+restic-files keep REPOSITORY OWNER test ID passed=yes|no -- echo   record the restore test of a full backup
 restic-files kept OWNER     its streams in every repository, as JSON
 restic-files bring REPOSITORY ID NAME   print one of these
 

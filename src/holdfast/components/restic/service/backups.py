@@ -1,9 +1,11 @@
 """Backups of applications' files: making, verifying and listing them."""
 
+import json
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -12,15 +14,20 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_due
 
+from . import receipts
 from .progress import ROOT
 from .repository import (
+    INCOMPLETE,
     STANDING_IN,
     Snapshot,
     check_data,
+    checked,
     exists,
     listings,
+    parent_file,
     prepare,
     restic,
+    run,
     snapshots,
 )
 from .settings import Application, Repository, in_folder, settings
@@ -73,12 +80,39 @@ def back_up_to(
 
 
 def back_up_one(own: Application, host: str, repository: Repository, wait: str, tags: Sequence[str]) -> None:
-    """Back up the folders that an application has by now. Raises Failed."""
-    if there := [each for each in own.folders if Path(each).is_dir()]:
-        tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
-        # The scan only serves a progress bar.
-        how = ("--quiet", "--no-scan", f"--exclude-larger-than={disk_bytes(there)}")
-        restic(repository, wait, "backup", *how, "--host", host, "--tag", tagged, *there, by=without_links(own))
+    """Back up the folders that an application has by now; the first tag is its name. Raises Failed."""
+    folders = [folder for folder in own.folders if Path(folder).is_dir()]
+    if not folders:
+        return
+    tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
+    # The scan only serves a progress bar.
+    options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tagged)
+    backup = partial(run, repository, wait, "backup", "--json", "--quiet", *options, *folders, by=without_links(own))
+    # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
+    last_id = parent_file(repository, tags[0], host)
+    parent = records.read_or(str, last_id, "")
+    # It looks a prefix up in the repository, but takes a whole id from its cache.
+    result = backup(f"--parent={parent[:-1]}" if parent else "--force")
+    if parent and not result.stdout and parent[:8] in result.stderr:
+        # The repository has lost that snapshot.
+        result = backup("--force")
+    is_complete = False
+    try:
+        checked(repository, result)
+        is_complete = True
+    finally:
+        # restic also saves a snapshot of which it could not read all files.
+        if result.exit_code in (0, INCOMPLETE):
+            snapshot_id = json.loads(result.stdout.splitlines()[-1])["snapshot_id"]
+            records.write(last_id, snapshot_id)
+            add_receipt(repository, wait, receipts.sign(tags[0], snapshot_id, is_complete=is_complete))
+
+
+def add_receipt(repository: Repository, wait: str, tags: Mapping[str, str]) -> None:
+    """Store a receipt. Its fixed time keeps it from being restic's "latest" snapshot. Raises Failed."""
+    tagged = ",".join(f"{name}={value}" for name, value in tags.items())
+    options = ("--quiet", "--force", "--host=receipts", "--time=2000-01-01 00:00:00", f"--tag={tagged}")
+    restic(repository, wait, "backup", *options, "--stdin-from-command", "--", "echo")
 
 
 def disk_bytes(folders: Sequence[str]) -> int:
@@ -116,7 +150,7 @@ def stand_in(name: str, repository: Repository, wait: str, late_s: float) -> Non
     That host must have backed up these very folders before: new ones are empty or half restored until then.
     """
     own = settings().applications[name]
-    shared, found = Application(own.standby, own.user, own.standby), snapshots(repository)
+    shared, found = Application(own.standby, own.user, own.standby), listed_backups(snapshots(repository))
     regular = [each for each in found if each.application == name and not each.undo and not each.stands_in]
     ended = [each.ended for each in regular if each.words.get(INODES) == inodes(shared)]
     if not ended and not late_s:
@@ -134,7 +168,7 @@ def inodes(own: Application) -> str:
 
 def counts(found: Sequence[Snapshot], host: str, now: float) -> dict[str, tuple[int, int]]:
     """Return how many files each application has in a host's newest backup, and the most within a week."""
-    own = [each for each in found if each.application and each.host == host and not each.undo]
+    own = [each for each in listed_backups(found) if each.host == host and not each.undo]
     recent = [each for each in own if now - each.ended < WEEK_S]
     return {
         name: (files, max(each.files for each in recent if each.application == name))
@@ -185,6 +219,23 @@ def verify(repository: Repository, sample: int) -> str:
     return "verified"
 
 
+def listed_backups(found: Sequence[Snapshot]) -> list[Snapshot]:
+    """Return the backups of files among snapshots, which are oldest first.
+
+    Version 1.0.0 signed none. So the lack of a signature is no fault before an application's first signed backup;
+    later such a snapshot is forged or unfinished, and is left out.
+    """
+    backups, signed = [], set[str]()
+    for snapshot in filter(lambda snapshot: snapshot.application, found):
+        if snapshot.fault in ("", receipts.INCOMPLETE):
+            signed.add(snapshot.application)
+        if snapshot.fault != receipts.UNSIGNED:
+            backups.append(snapshot)
+        elif snapshot.application not in signed:
+            backups.append(replace(snapshot, fault=""))
+    return backups
+
+
 def list_backups(folder: str = "") -> list[dict[str, object]]:
     """Return the backups of files in every repository."""
     checks, places = {} if folder else read_checks(), in_folder(settings().places, folder)
@@ -193,7 +244,7 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
     return [
         {
             "place": listing.repository.place,
-            "backups": [each for each in listing.snapshots if each.application],
+            "backups": listed_backups(listing.snapshots),
             "error": listing.error or check.why or damage.get(listing.repository.place, ""),
             "proven": check.proven,
         }

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, quarantine
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import WEEK_S
 
@@ -49,14 +49,23 @@ def repair_one(repository: Repository, root: Path) -> None:
     owed, spare = (
         each.with_name(f"{each.name}-databases") if repository.is_store else each for each in (OWED, SPARE)
     )
+    entry = None
     for file in damaged(root):
+        if file.parent.name == "locks":
+            file.unlink(missing_ok=True)
+            continue
         print(f"{file} is damaged: put aside in {DAMAGED}")
         if file.relative_to(root).parts[0] in INDEXED:
             files.replace(owed, "")
-        put_aside(file)
+        entry = entry or quarantine.add_entry(DAMAGED)
+        with suppress(FileNotFoundError):
+            files.move(file.resolve(), entry / f"{file.parent.name}-{file.name}")
+    if entry:
+        quarantine.trim(DAMAGED)
     if not keep_spare(root, spare):
         return
-    remove_stale_locks(repository)
+    if any((root / "locks").glob("*")):
+        remove_stale_locks(repository)
     if owed.exists():
         # Else new backups would count on data that are gone, and old ones could not be removed.
         restic(repository, SHORT_LOCK_WAIT, "repair", "index")
@@ -104,13 +113,3 @@ def is_wrong(file: Path, root: Path) -> bool:
         return False
     with file.open("rb") as content:
         return hashlib.file_digest(content, "sha256").hexdigest() != file.name
-
-
-def put_aside(file: Path) -> None:
-    """Take a damaged file away; a lock has nothing to keep."""
-    if file.parent.name == "locks":
-        file.unlink(missing_ok=True)
-        return
-    DAMAGED.mkdir(mode=0o700, exist_ok=True)
-    with suppress(FileNotFoundError):
-        files.move(file.resolve(), DAMAGED / f"{file.parent.name}-{file.name}")

@@ -5,6 +5,7 @@ import os
 import re
 import socket
 import stat
+from collections import defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -15,9 +16,11 @@ from typing import Any
 
 from holdfast.host import commands, disks
 from holdfast.host.errors import Failed, TimedOut
+from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
+from . import receipts
 from .room import refusal
 from .settings import Repository
 
@@ -61,6 +64,9 @@ class Snapshot:
     """One snapshot. Either the files of an ``application``; ``undo``: as they were before a restore.
 
     Or a stream ``of`` a database, called ``name``: ``what`` is "full" or "log". ``words``: its other tags.
+
+    ``fault``: why it cannot be relied on. ``tested``: when its last restore test ended, or 0. ``attachments``: the
+    ids of the snapshots that hold its receipt and test results, and expire with it.
     """
 
     id: str
@@ -77,6 +83,9 @@ class Snapshot:
     name: str = ""
     words: dict[str, str] = field(default_factory=dict)
     files: int = 0
+    fault: str = ""
+    tested: float = 0
+    attachments: tuple[str, ...] = ()
 
     @property
     def stands_in(self) -> bool:
@@ -123,7 +132,7 @@ def run(
     if result.exit_code == NO_REPOSITORY:
         raise NoRepositoryError(f"{repository.place} has no repository yet")
     if result.exit_code == LOCKED:
-        lines = result.stderr.splitlines()
+        lines = plain_errors(result.stderr)
         who = next((each.partition("repository is ")[2] for each in lines if "already locked" in each), "locked")
         raise LockedError(f"{repository.place} is {who}; the lock of a dead process expires within half an hour")
     return result
@@ -136,13 +145,26 @@ def restic(repository: Repository, *words: str, timeout_s: float = DATA_TIMEOUT_
 
 def checked(repository: Repository, result: commands.Result) -> str:
     """Return what restic has printed. Raises Failed with its last error."""
-    lines = STACK_FRAME.sub("", result.stderr).strip().splitlines()
+    lines = plain_errors(result.stderr)
     errors = [each for each in lines if each.startswith("error: ") and not is_harmless(each)]
     if not result.ok and (result.exit_code != INCOMPLETE or errors):
         # Of a command whose output it stores, restic's own error gives only the exit code.
         said = [each for each in lines if each.startswith("subprocess ")] if "command failed" in result.stderr else []
         raise Failed(f"{repository.place}: {(said or errors or lines or [result.failure])[-1]}")
     return result.stdout
+
+
+def plain_errors(stderr: str) -> list[str]:
+    """Return the lines of restic's errors as it prints them without --json, and without its stack."""
+
+    def plain_text(line: str) -> str:
+        try:
+            message = json.loads(line)
+            return f"error: {message['error']['message']}" if "error" in message else str(message["message"])
+        except (ValueError, KeyError, TypeError):
+            return line
+
+    return STACK_FRAME.sub("", "\n".join(map(plain_text, stderr.split("\n")))).strip().splitlines()
 
 
 def is_harmless(error: str) -> bool:
@@ -157,6 +179,11 @@ def is_harmless(error: str) -> bool:
     except OSError as failure:
         return isinstance(failure, FileNotFoundError)
     return stat.S_ISREG(found.st_mode) and not found.st_size
+
+
+def parent_file(repository: Repository, application: str, host: str) -> Path:
+    """Return the file with the id of the last snapshot that this host has made under these names."""
+    return Path(CACHE, repository.place, f"parent {application} {host}")
 
 
 def check_reachable(repository: Repository) -> None:
@@ -233,8 +260,40 @@ def snapshots(repository: Repository) -> list[Snapshot]:
         found = json.loads(snapshots_json(repository)) or []
     except NoRepositoryError:
         return []
-    ours = (snapshot_of(each) for each in found if each.get("tags") and each.get("summary"))
-    return sorted(ours, key=lambda each: each.begun)
+    backups, attached = dict[str, Snapshot](), defaultdict[str, list[Snapshot]](list)
+    for listed in found:
+        if all(listed.get(key) for key in ("tags", "summary", "paths")):
+            snapshot = snapshot_of(listed)
+            if subject := snapshot.words.get("receipt", snapshot.name[:8] if snapshot.what == "test" else ""):
+                attached[subject].append(snapshot)
+            else:
+                backups[listed["id"]] = snapshot
+    judged = (
+        with_receipts(backup, attached[full_id], repository)
+        if backup.application
+        else with_tests(backup, attached[backup.id])
+        for full_id, backup in backups.items()
+    )
+    return sorted(judged, key=lambda backup: backup.begun)
+
+
+def with_receipts(backup: Snapshot, attached: Sequence[Snapshot], repository: Repository) -> Snapshot:
+    """Return a backup of files with the fault that its receipt, or the lack of one, shows."""
+    fault = backup.fault or receipts.UNSIGNED
+    for receipt in attached:
+        # Without the key a host only lists, or expires in a storage where a forger could as well delete.
+        if receipts.is_genuine(backup.application, receipt.words, without_key=not repository.here):
+            fault = "" if receipt.words.get("complete") == "yes" else receipts.INCOMPLETE
+    return replace(backup, fault=fault, attachments=tuple(receipt.id for receipt in attached))
+
+
+def with_tests(backup: Snapshot, tests: Sequence[Snapshot]) -> Snapshot:
+    """Return a database's stream with the result of its last restore test."""
+    if not tests:
+        return backup
+    last = max(tests, key=lambda test: test.ended)
+    fault = "" if last.words.get("passed") == "yes" else FAILED_TEST
+    return replace(backup, fault=fault, tested=last.ended, attachments=tuple(test.id for test in tests))
 
 
 def snapshots_json(repository: Repository) -> str:
@@ -262,7 +321,8 @@ def snapshot_of(found: dict[str, Any]) -> Snapshot:
     summary, tags, paths = found["summary"], found["tags"], tuple(found["paths"])
     begun, ended = (datetime.fromisoformat(each).timestamp() for each in (found["time"], summary["backup_end"]))
     sizes = (summary["total_bytes_processed"], summary["data_added_packed"])
-    snapshot = Snapshot(found["short_id"], found["hostname"], begun, ended, paths, *sizes)
+    fault = receipts.REPAIRED if found.get("original") else ""
+    snapshot = Snapshot(found["short_id"], found.get("hostname", ""), begun, ended, paths, *sizes, fault=fault)
     words = dict(tag.partition("=")[::2] for tag in tags if "=" in tag)
     if "=" not in tags[0]:
         files = summary.get("total_files_processed", 0)

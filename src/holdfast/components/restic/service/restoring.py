@@ -1,6 +1,7 @@
 """Restoring the files of an application: to a new server, or at an operator's command."""
 
 import json
+import math
 import os
 import re
 import shutil
@@ -21,7 +22,8 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, utc
 
 from .backups import back_up, start_upkeep, without_links
 from .progress import ROOT, interrupted, mark, progress, record
-from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run
+from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
+from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run, snapshots
 from .settings import Application, Repository, in_folder, settings
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
@@ -33,6 +35,8 @@ REPEATED_WITHIN_S = DAY_S
 BESIDE = "restoring-"
 # A line of restic's JSON about one file.
 Difference = dict[str, Any]
+# A backup, and the folders that are restored from it.
+Part = tuple[Repository, Snapshot, Application]
 
 
 def first(name: str, may_be_empty: bool = False) -> None:
@@ -43,9 +47,11 @@ def first(name: str, may_be_empty: bool = False) -> None:
     own = settings().applications[name]
     lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
     if lacking and (found := last_backup(name, may_be_empty)):
+        parts = list(parts_of(name, found, replace(own, folders=lacking), math.inf))
+        refuse_unverified(name, parts)
         mark(name, *lacking)
-        parts = parts_of(name, found, replace(own, folders=lacking), time.time())
         notes = [note for each in parts for note in restore_folders(*each, missing=False, was_empty=True)]
+        notes += add_newer_files(name, parts, math.inf)
         print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}", *notes, sep="; ")
     mark(name)
     start_upkeep()
@@ -61,16 +67,54 @@ def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | 
     for _ in polls(SILENT_TIMEOUT_S, 1.0):
         answers = listings(settings().places)
         silent = [each.error for each in answers if each.error]
-        if (found := newest_of(name, answers, time.time())) or not silent or may_be_empty:
-            return found
-    way = f"if it never had any, run this on {settings().host}: {PROGRAM} first {name} --empty"
-    raise Failed(f"nobody knows whether {name} has files in the backups: {'; '.join(silent)}; {way}")
+        if not silent or may_be_empty:
+            # The clock of a new server may be behind all backups.
+            choices = filter(None, (newest_of(name, answers, before) for before in (time.time(), math.inf)))
+            found = max(choices, key=lambda choice: preference(choice[1])[:-1], default=None)
+            return None if found and may_be_empty and is_unverified(found[1]) else found
+    way = f"to go on with what the others have, run this on {settings().host}: {PROGRAM} first {name} --empty"
+    raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(silent)}; {way}")
+
+
+def preference(backup: Snapshot) -> tuple[bool, bool, float]:
+    """Return what backups are chosen by: signed before unsigned, then complete before incomplete, then the newest."""
+    return backup.fault not in (UNSIGNED, REPAIRED), backup.undo or backup.fault in ("", UNSIGNED), backup.begun
+
+
+def is_unverified(backup: Snapshot) -> bool:
+    """Tell whether a backup may be forged or damaged, and no operator has accepted it."""
+    may_be_forged = backup.fault == UNSIGNED and settings().applications[backup.application].has_outsiders
+    return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
+
+
+def refuse_unverified(name: str, parts: Iterable[Part]) -> None:
+    """Raise Failed if a restore would use a backup that `is_unverified`."""
+    for repository, backup, _ in parts:
+        if is_unverified(backup):
+            raise Failed(
+                f"backup {backup.id} of {utc(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
+                f"(version 1.0.0 signed none), run this on {settings().host}, and try again: touch "
+                f"{ROOT}/accept-{backup.id}; a new server starts without it after: {PROGRAM} first {name} --empty"
+            )
+
+
+def add_newer_files(name: str, parts: Iterable[Part], before: float) -> Iterator[str]:
+    """Add the files that only an incomplete backup since the restored one has; yield remarks. Raises Failed."""
+    for repository, restored, own in parts:
+        later = (backup for backup in snapshots(repository) if restored.begun < backup.begun <= before)
+        wanted = (name, restored.host, False, INCOMPLETE)
+        incomplete = [
+            backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == wanted
+        ]
+        if incomplete:
+            restore_folders(repository, incomplete[-1], own, missing=True)
+            yield f"new files were added from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
 
 
 def newest_of(
     name: str, answers: Iterable[Listing], before: float, undo: bool = False, own: bool = False
 ) -> tuple[Repository, Snapshot] | None:
-    """Return the newest backup of an application that began before a time, and its repository.
+    """Return the best backup (see `preference`) of an application that began before a time, and its repository.
 
     ``undo``: only backups of what a restore has replaced; else only the others. ``own``: only those of this host;
     else also those of its shared folders, which another host may have made before the hosts changed.
@@ -84,12 +128,10 @@ def newest_of(
         if (each.application, each.undo) == (name, undo) and each.begun <= before
         if each.host == host or (not own and shared.intersection(each.paths))
     )
-    return max(found, key=lambda pair: pair[1].begun, default=None)
+    return max(found, key=lambda pair: preference(pair[1]), default=None)
 
 
-def parts_of(
-    name: str, found: tuple[Repository, Snapshot], own: Application, before: float
-) -> Iterator[tuple[Repository, Snapshot, Application]]:
+def parts_of(name: str, found: tuple[Repository, Snapshot], own: Application, before: float) -> Iterator[Part]:
     """Yield which folders come from which backup: from that of another host only the shared ones."""
     if found[1].host == settings().host:
         yield (*found, own)
@@ -110,6 +152,8 @@ def restore(name: str, target: str, missing: bool) -> None:
         raise Failed(f"the files of {name} were never restored here")
     until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
     repository, backup = found = backup_for(name, target, until, folder)
+    parts = list(parts_of(name, found, own, until))
+    refuse_unverified(name, parts)
     # Also after an interrupted restore: the application has taken uploads since.
     saved = save(name, repository, missing)
     saved_at = time.time()
@@ -119,13 +163,13 @@ def restore(name: str, target: str, missing: bool) -> None:
         record(undo=undo if is_recent else undo | {name: saved_at})
         finish(name, f"nothing was restored: the files of {name} are those of {utc(backup.begun)} already")
         return
-    parts = list(parts_of(name, found, own, until))
     # `restic diff` cannot compare across repositories.
     is_repeated = is_recent and (is_resumed or (folder and all(is_in_place(*each) for each in parts)))
     # An undo that is given again must find the same backup. What an interrupted restore left is no state to undo to.
     stays = target == UNDO or is_repeated
     record(undo=undo if stays else undo | {name: saved_at}, unfinished=name)
     notes = [note for each in parts for note in restore_folders(*each, missing)]
+    notes += add_newer_files(name, parts, until)
     if is_resumed and not missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
@@ -141,7 +185,7 @@ def backup_for(name: str, target: str, until: float, folder: str) -> tuple[Repos
     answers = listings(in_folder(settings().places, folder))
     kinds = {"latest": (False,), UNDO: (True,)}.get(target, (False, True))
     if found := [each for undo in kinds if (each := newest_of(name, answers, until, undo))]:
-        return max(found, key=lambda pair: pair[1].begun)
+        return max(found, key=lambda pair: preference(pair[1]))
     errors = "".join(f"; {each.error}" for each in answers if each.error)
     raise Failed(f"found no backup of the files of {name} on this host that is that old{errors}")
 

@@ -43,12 +43,14 @@ class Application:
     """The folders that are backed up, the user who owns them, and those of them that all hosts share.
 
     ``standby``: shared folders that another host backs up, and this one only while that one does not.
+    ``has_outsiders``: hosts that are not trusted with these files can write to the repositories.
     """
 
     folders: tuple[str, ...]
     user: str
     shared: tuple[str, ...] = ()
     standby: tuple[str, ...] = ()
+    has_outsiders: bool = False
 
 
 @dataclass(frozen=True, slots=True)

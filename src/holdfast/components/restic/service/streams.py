@@ -60,6 +60,8 @@ def list_streams(owner: str, folder: str = "") -> list[dict[str, object]]:
     for store in listings(in_folder(settings().stores, folder)):
         earlier = Listing(store.repository) if store.error or folder else earlier_streams(store)
         kept = [each for each in (*earlier.snapshots, *store.snapshots) if each.of == owner]
+        # A binlog that a repair has shortened counts as missing, and is archived again.
+        kept = [stream for stream in kept if stream.what == FULL or not stream.fault]
         found.append({"place": store.repository.place, "kept": kept, "error": store.error or earlier.error})
     return found
 

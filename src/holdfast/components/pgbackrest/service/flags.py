@@ -1,0 +1,59 @@
+"""Backups that are known to be bad. The repository records this, so that every host knows it, even a new one.
+
+Damaged pages and files are an annotation of the backup. Restore tests run on other hosts, perhaps while a backup has
+locked the annotations, so each result is an empty file: ``restore-tests/STANZA/FULL_BACKUP.failed`` or ``.passed``.
+"""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from holdfast.host.restore_tests import FAILED_TEST, repository_fault
+
+from .engine import DATABASES, OWN, STANZA_TIMEOUT_S, Info, pgbackrest
+from .wal import list_folders
+
+TESTS = "restore-tests"
+
+
+def flag_backup(stanza: str, number: int, label: str, fault: str) -> None:
+    """Record what is wrong with a backup. ``fault`` completes "backup LABEL …". Raises Failed."""
+    options = (f"--repo={number}", f"--set={label}", f"--annotation=fault={fault}")
+    pgbackrest(OWN, stanza, *options, "annotate", timeout_s=STANZA_TIMEOUT_S)
+
+
+def faults_of(backups: Sequence[Info], tests: Mapping[str, bool]) -> dict[str, str]:
+    """Return what is wrong with each flagged backup, by label. ``tests``: see `read_test_results`."""
+    faults = dict[str, str]()
+    for backup in backups:
+        label = backup["label"]
+        if fault := backup.get("annotation", {}).get("fault") or faults.get(backup["prior"]):
+            faults[label] = fault
+        elif backup.get("error"):
+            faults[label] = f"has damaged pages (pgbackrest info --set={label} names the files)"
+        elif not tests.get(_full_label(label), True):
+            faults[label] = FAILED_TEST
+    return faults
+
+
+def newest_fault(backups: Sequence[Info], tests: Mapping[str, bool]) -> str:
+    """Return why the newest of a repository's backups cannot be relied on, or ""."""
+    label = backups[-1]["label"] if backups else ""
+    return repository_fault(label, faults_of(backups, tests).get(label, ""), list(tests.values()))
+
+
+def read_test_results(path: Path, stanza: str, number: int) -> dict[str, bool]:
+    """Return whether the last test of each full backup has passed, by label, oldest backup first. Raises Failed."""
+    times = list_folders(path, stanza, number, [f"{TESTS}/{stanza}"])
+    results = (name.partition(".") for name in sorted(times, key=lambda name: (times[name], name)))
+    passed = {label: result == "passed" for label, _, result in results if result in ("passed", "failed")}
+    return dict(sorted(passed.items()))
+
+
+def record_test_result(stanza: str, number: int, label: str, passed: bool) -> None:
+    """Record a restore test. It counts for a full backup and all that build on it. Raises Failed."""
+    name = f"{TESTS}/{stanza}/{_full_label(label)}.{'passed' if passed else 'failed'}"
+    pgbackrest(DATABASES, stanza, f"--repo={number}", "--raw", "repo-put", name)
+
+
+def _full_label(label: str) -> str:
+    return label.partition("_")[0]

@@ -1,0 +1,90 @@
+"""Which member a backup reads from: one that is marked as corrupt is the last choice.
+
+The marker is the file DATA.corrupt beside a member's data directory. A repository host reaches it over pgBackRest's
+own connection, by treating the folder around the data directory as a repository.
+"""
+
+import re
+import socket
+from collections.abc import Mapping, Sequence
+from io import StringIO
+from pathlib import Path
+
+from holdfast.host import commands
+from holdfast.host.errors import Failed
+
+from .engine import CONNECT_TIMEOUT_S, OWN, PGBACKREST, QUERY_TIMEOUT_S, checked, settings
+
+# A member's options without their prefix ``pgN-``. The member on this host has no "host".
+Source = Mapping[str, str]
+PAGE_ERROR = re.compile(
+    r"WARN: (?:invalid page checksums? found|page misalignment) in file (?:([\w.-]+):)?(/[^\s:]+)"
+)
+
+
+def reachable_sources(stanza: str) -> list[Source]:
+    """Return the members of a database, except those whose host is off: pgBackRest would wait minutes for each."""
+    sources = dict[str, dict[str, str]]()
+    for name, value in settings(OWN)[stanza].items():
+        prefix, _, option = name.partition("-")
+        sources.setdefault(prefix, {})[option] = value
+    return [source for source in sources.values() if _is_reachable(source)]
+
+
+def _is_reachable(source: Source) -> bool:
+    try:
+        if "host" in source:
+            socket.create_connection((source["host"], int(source["host-port"])), CONNECT_TIMEOUT_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def write_settings(path: Path, stanza: str, sources: Sequence[Source]) -> None:
+    """Write this host's settings with only these members. pgBackRest reads from the first replica among them."""
+    config, text = settings(OWN), StringIO()
+    numbered = enumerate(sources, start=1)
+    config[stanza] = {
+        f"pg{number}-{option}": value for number, source in numbered for option, value in source.items()
+    }
+    config.write(text, space_around_delimiters=False)
+    path.write_text(text.getvalue())
+
+
+def is_sound(stanza: str, source: Source) -> bool:
+    """Tell whether a member is known not to be marked as corrupt."""
+    try:
+        return _marker_name(source) not in _run_beside_data(stanza, source, "repo-ls").splitlines()
+    except Failed:
+        return False
+
+
+def mark_corrupt_sources(stanza: str, sources: Sequence[Source], backup_output: str) -> str:
+    """Mark the members in whose files a backup has found damaged pages.
+
+    Returns a description with the hosts and the first files, or "" if the output names none.
+    """
+    page_errors, findings = PAGE_ERROR.findall(backup_output), []
+    for source in sources:
+        if paths := [path for host, path in page_errors if host == source.get("host", "")]:
+            finding = f"damaged pages on host {source.get('host', socket.gethostname())} in {', '.join(paths[:3])}"
+            try:
+                _run_beside_data(stanza, source, "repo-put", _marker_name(source), feed=f"a backup found {finding}\n")
+            except Failed as error:
+                finding += f" (that member could not be marked as corrupt: {error})"
+            findings.append(finding)
+    return " and ".join(findings)
+
+
+def _marker_name(source: Source) -> str:
+    return f"{Path(source['path']).name}.corrupt"
+
+
+def _run_beside_data(stanza: str, source: Source, *command: str, feed: str = "") -> str:
+    options = [f"--repo1-{option}={value}" for option, value in source.items() if option.startswith("host")]
+    if options:
+        # Otherwise the other host would apply the encryption of its own first repository.
+        options.append("--repo1-host-config=/dev/null")
+    options.append(f"--repo1-path={Path(source['path']).parent}")
+    argv = (PGBACKREST, "--no-config", f"--stanza={stanza}", *options, *command)
+    return checked(commands.run(argv, QUERY_TIMEOUT_S, feed=feed.encode()))

@@ -1,0 +1,32 @@
+"""Receipts prove that a snapshot was made by a host of its application, and say whether it is complete.
+
+All hosts with files share the repository's key, so any of them can add a snapshot under any name. Only the hosts of
+an application and those of the repositories have its signing key. A snapshot's id is the hash of all its contents,
+and is known only afterwards. So the signature is in the tags of a second, empty snapshot: the receipt.
+"""
+
+import hmac
+from collections.abc import Mapping
+from pathlib import Path
+
+KEYS = Path("/etc/restic/signing")
+# What can be wrong with a snapshot. Each completes "backup ID …".
+INCOMPLETE = "is incomplete: some files could not be read"
+REPAIRED = "was rewritten, and may have lost damaged data"
+UNSIGNED = "is not signed by a host of its application"
+
+
+def sign(application: str, snapshot_id: str, *, is_complete: bool) -> dict[str, str]:
+    """Return the tags of the receipt for a snapshot with this full id. Raises OSError without the key."""
+    tags = {"receipt": snapshot_id, "complete": "yes" if is_complete else "no"}
+    key = (KEYS / application).read_bytes().strip()
+    return tags | {"signature": hmac.new(key, " ".join(tags.values()).encode(), "sha256").hexdigest()}
+
+
+def is_genuine(application: str, tags: Mapping[str, str], *, without_key: bool) -> bool:
+    """Tell whether the tags of a receipt are signed. ``without_key``: the answer on a host that cannot know."""
+    # The name comes from the snapshot, and must not be used as a path before it is known.
+    if application not in (path.name for path in KEYS.glob("*")):
+        return without_key
+    expected = sign(application, tags["receipt"], is_complete=tags.get("complete") == "yes")
+    return hmac.compare_digest(expected["signature"].encode(), tags.get("signature", "").encode())

@@ -1,0 +1,118 @@
+"""Forged, incomplete and outdated backups of files, with the real restic."""
+
+import os
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.restic.inventory import read_inventory
+from holdfast.components.restic.service import backups, receipts, repository, restoring, retention, settings, streams
+from holdfast.components.restic.service.repository import SHORT_LOCK_WAIT, restic, snapshots
+from holdfast.host import records
+from holdfast.host.errors import Failed
+from holdfast.host.restore_tests import FAILED_TEST
+from holdfast.model.probes import Output
+from test_all_lost import WITH_RESTIC, read, write
+from test_files_restore import uploads
+
+__all__ = ["uploads"]
+pytestmark = [pytest.mark.slow, WITH_RESTIC]
+
+
+@pytest.fixture
+def place(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> settings.Repository:
+    """The repository, to which hosts of other applications can write. Each clean backup replaces all earlier ones."""
+    config = settings.settings()
+    application = replace(config.applications["app"], has_outsiders=True)
+    records.write(settings.SETTINGS, replace(config, days=0, applications={"app": application}))
+    monkeypatch.setattr(retention, "KEEP_ALL_S", 0)
+    monkeypatch.setattr(restoring, "ROOT", uploads.parent)
+    monkeypatch.setattr(restoring, "SILENT_TIMEOUT_S", 0)
+    monkeypatch.setattr(restoring, "start_upkeep", lambda: None)
+    return config.places[0]
+
+
+def files_of_new_server(uploads: Path, may_be_empty: bool = False) -> dict[str, str]:
+    write(uploads)
+    restoring.first("app", may_be_empty)
+    return read(uploads)
+
+
+def test_a_forged_backup_is_not_restored_and_displaces_nothing(uploads: Path, place: settings.Repository) -> None:
+    genuine_id = records.read(str, repository.parent_file(place, "app", "a"))
+    restic(place, "backup", "--host=a", "--tag=app", str(uploads))
+    forged_id = max(Path(place.repository, "snapshots").iterdir(), key=os.path.getmtime).name
+    copied_receipt = receipts.sign("app", genuine_id, is_complete=True) | {"receipt": forged_id}
+    for tags in (copied_receipt, receipts.sign("a-slow-one", forged_id, is_complete=True)):
+        backups.add_receipt(place, SHORT_LOCK_WAIT, tags)
+    retention.expire(place)
+    assert files_of_new_server(uploads) == {"old": "1"}
+    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    assert f'"parent":"{genuine_id}"' in restic(place, "snapshots", "--json", "latest")
+    retention.expire(place)
+    assert len(list(Path(place.repository, "snapshots").iterdir())) == 2, "the new backup and its receipt"
+
+
+def test_an_unsigned_backup_is_restored_once_it_is_accepted(uploads: Path, place: settings.Repository) -> None:
+    (backup,) = snapshots(place)
+    restic(place, "forget", *backup.attachments)
+    with pytest.raises(Failed, match=f"not signed.*touch {uploads.parent}/accept-{backup.id}"):
+        files_of_new_server(uploads)
+    (uploads.parent / f"accept-{backup.id}").touch()
+    assert files_of_new_server(uploads) == {"old": "1"}
+
+
+def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
+    uploads: Path, place: settings.Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (uploads / "old").write_text("unreadable")
+    (uploads / "old").chmod(0)
+    with monkeypatch.context() as patch:
+        patch.setattr(backups, "without_links", lambda _: ("setpriv", "--bounding-set=-all"))
+        assert "uploads/old: permission denied" in backups.back_up("app", [place], wait=SHORT_LOCK_WAIT)["b"]
+    (listed,) = read_inventory(Output(0, records.text(backups.list_backups())))
+    assert receipts.INCOMPLETE in listed.fault
+    retention.expire(place)
+    assert files_of_new_server(uploads) == {"old": "1", "new": "2"}
+
+
+def test_a_new_server_waits_for_a_repository_that_may_be_newer(uploads: Path, place: settings.Repository) -> None:
+    silent = settings.Repository("far", "rest:https://127.0.0.1:1/", address=("127.0.0.1", 1))
+    records.write(settings.SETTINGS, replace(settings.settings(), places=(place, silent)))
+    with pytest.raises(Failed, match="far does not answer"):
+        files_of_new_server(uploads)
+    assert files_of_new_server(uploads, may_be_empty=True) == {"old": "1"}
+
+
+@pytest.mark.usefixtures("place")
+def test_a_new_server_whose_clock_is_behind_gets_its_files(uploads: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(time, "time", lambda: 1.0)
+    assert files_of_new_server(uploads) == {"old": "1"}
+
+
+def test_backups_go_on_into_a_repository_that_went_back_in_time(uploads: Path, place: settings.Repository) -> None:
+    earlier = shutil.copytree(place.repository, uploads.parent / "earlier")
+    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    shutil.rmtree(place.repository)
+    earlier.rename(place.repository)
+    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    shutil.rmtree(repository.CACHE)
+    assert files_of_new_server(uploads) == {"new": "2"}
+
+
+def test_no_stream_expires_while_the_last_restore_test_has_failed(
+    place: settings.Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = replace(place, is_store=True)
+    monkeypatch.setattr(repository, "STORE_KEY", repository.KEY)
+    records.write(settings.SETTINGS, replace(settings.settings(), stores=(store,)))
+    for _ in range(3):
+        streams.upload("b", "galera", streams.FULL, "all", (), ("echo",))
+    *_, second, third = snapshots(store)
+    for backup, passed, faults in ((second, "no", ["", FAILED_TEST, ""]), (third, "yes", [""])):
+        streams.upload("b", "galera", "test", backup.id, (f"passed={passed}",), ("echo",))
+        retention.expire(store)
+        assert [stream.fault for stream in snapshots(store) if stream.of] == faults
