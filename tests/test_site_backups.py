@@ -2,23 +2,29 @@
 
 import json
 import re
+from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from holdfast.components.pgbackrest.service.backups import Progress, Upkeep, in_term
+from holdfast.components.postgres.service.lineage import Heartbeat, check_lineage, lineage_options
 from holdfast.components.postgres.service.recovery_target import their_timelines, timeline_at
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.site_transition import removal_of, site_obstacles, survivor
 from holdfast.design.transition import phases_of
+from holdfast.host.errors import Failed
 from holdfast.host.restored_copies import OutdatedError, refuse_outdated
 from holdfast.model.backup import Backup, Backups, time_of
 from holdfast.model.parts import File
 from holdfast.model.storage import repositories
+from holdfast.runner.errors import RunError
 from holdfast.runner.site_switch import backup_starts
-from holdfast.runner.transition import read_layout, write_layout
+from holdfast.runner.site_transition import transition_to
+from holdfast.runner.transition import forget_layout, read_layout, write_layout
 from holdfast.soak.steps import not_backed_up
 
 BOTH = "sites: {north: {}, south: {standby: true}}\nhosts: {a: 10.0.0.1, z: {address: 10.1.0.1, site: south}}"
@@ -94,6 +100,42 @@ def test_a_new_standby_cannot_get_the_folder_of_a_removed_one(tmp_path: Path) ->
     for now in (alone, layout_of(third)):
         assert "`standby_number: 3`" in next(site_obstacles(now, second, frozenset()))
         assert not any(site_obstacles(now, third, frozenset()))
+
+
+def test_the_numbers_of_removed_sites_outlast_the_loss_of_all_servers(tmp_path: Path) -> None:
+    both, alone = design(BOTH), design("hosts: {a: 10.0.0.1}")
+    plan = partial(
+        transition_to, folder=tmp_path, without=frozenset(), reach=lambda _: pytest.fail("no host is asked")
+    )
+    write_layout(tmp_path, layout_of(both))
+    forget_layout(tmp_path)
+    plan(both)
+    write_layout(tmp_path, layout_of(alone))
+    for _ in ("added after a rebuild", "part of a rebuild"):
+        with pytest.raises(RunError, match="`standby_number: 3`"):
+            plan(both)
+        plan(design(f"standby_number: 3\n{BOTH}"))
+        forget_layout(tmp_path)
+    write_layout(tmp_path, layout_of(design("site_number: 2\nhosts: {z: 10.1.0.1}")))
+    forget_layout(tmp_path)
+    with pytest.raises(RunError, match="`site_number: 2`"):
+        plan(alone)
+
+
+@pytest.mark.parametrize(
+    ("restored", "is_abandoned"),
+    [
+        ([(1, "a", 10.5)], False),
+        ([(1, "a", 10.5), (2, "z", 14.0)], False),
+        ([(1, "a", 14.0)], True),
+        ([(1, "a", 10.5), (2, "b", 14.0)], True),
+    ],
+    ids=["during the switch", "the real history", "the lost site wrote on", "the lost site used the same number"],
+)
+def test_a_recovery_along_abandoned_wal_is_refused(restored: list[Heartbeat], is_abandoned: bool) -> None:
+    _, lineage = lineage_options([(1, "a", 10.5), (2, "z", 20.0), (3, "a", 30.0)], 15.0)
+    with pytest.raises(Failed, match="host z wrote") if is_abandoned else nullcontext():
+        check_lineage(lineage, lambda _: json.dumps(restored))
 
 
 @pytest.mark.parametrize("engine", ["postgres", "galera"])

@@ -44,6 +44,27 @@ def site_obstacles(now: Layout, target: Design, without: frozenset[str]) -> Iter
             )
 
 
+def reused_numbers(former: Layout, target: Design, record: str) -> Iterator[str]:
+    """Say which sites of a rebuilt cluster would get the off-site folder of a removed site.
+
+    ``former``: the layout before all servers were lost. ``record``: the file that it was read from.
+    """
+    spec = target.spec
+    removed = set(range(1, former.last_folder + 1)) - {former.site_number, former.standby_number}
+    if not folder_of(spec):
+        return
+    if spec.site_number in removed:
+        yield (
+            f"site number {spec.site_number} was removed, so its backups are outdated. Write `site_number: "
+            f"{former.site_number}` at the top of the file. To start from those backups all the same, delete {record}"
+        )
+    if spec.sites and spec.standby_number in removed:
+        yield (
+            f"a removed site had number {spec.standby_number}: the standby would write among its off-site backups. "
+            f"Write `standby_number: {former.standby_number or former.last_folder + 1}` at the top of the file"
+        )
+
+
 def _keep_number(site: Layout, key: str = "site_number") -> str:
     return (
         "a site keeps its number, by which its transactions, its off-site folder and its tunnel addresses are known. "

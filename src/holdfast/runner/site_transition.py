@@ -7,7 +7,14 @@ from pathlib import Path
 
 from holdfast.design.design import Design
 from holdfast.design.layout import Layout, layout_of
-from holdfast.design.site_transition import during, removal_of, removal_sentences, site_obstacles, survivor
+from holdfast.design.site_transition import (
+    during,
+    removal_of,
+    removal_sentences,
+    reused_numbers,
+    site_obstacles,
+    survivor,
+)
 from holdfast.design.transition import Phase, phases_of
 from holdfast.model.spec import Host
 from holdfast.runner import remote_tasks, removal
@@ -18,6 +25,7 @@ from holdfast.runner.membership import COMMAND_TIMEOUT_S
 from holdfast.runner.operation import backup_tasks
 from holdfast.runner.plan import HostState, Plan
 from holdfast.runner.site_switch import against_removal, keepers
+from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.runner.transition import Keep, Reach, Transition, fleet_of, read_layout, refuse, returning, write_layout
 from holdfast.wire.base import Wire
 
@@ -28,6 +36,8 @@ def transition_to(design: Design, folder: Path, without: frozenset[str], reach: 
     """Return the way from the layout that an operator's folder knows to a design. Raises RunError."""
     now = read_layout(folder)
     if not now:
+        if former := read_layout(folder, FORMER_LAYOUT):
+            refuse(reused_numbers(former, design, str(folder / FORMER_LAYOUT)))
         return Transition(folder, (), without, reach)
     refuse(site_obstacles(now, design, without))
     if now.sites and not design.spec.sites:

@@ -34,10 +34,12 @@ from holdfast.wire.base import Wire, WireError, once
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
 LAYOUT = "layout.json"
+# The last layout of servers that are all gone. It tells which site numbers have off-site folders.
+FORMER_LAYOUT = "former-layout.json"
 # So many of the last runs come along with their plans and journals.
 RUNS = 200
 HOST_KEYS = "known_hosts.json"
-_TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, STAMP)
+_TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
 # All servers are new ones after a fire: the host keys of those before would keep everybody out.
 _OF_LOST_SERVERS = (HOST_KEYS, LAYOUT)
 
@@ -288,6 +290,8 @@ async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[
             # After a fire the vault must not be lost for want of a release, which can be made again.
             warnings.append(f"release {digest[:12]} was left out: no copy of it can be trusted")
     with _unpacked(current.archive, folder) as fresh:
+        if LAYOUT in without and (fresh / LAYOUT).is_file():
+            (fresh / FORMER_LAYOUT).write_bytes((fresh / LAYOUT).read_bytes())
         # The stamp last: a folder that got only a part must still count as stale.
         files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in (MANIFEST, *without))
         _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)

@@ -34,7 +34,7 @@ from holdfast.runner.mail import stranded
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
 from holdfast.runner.site_switch import stands_by
-from holdfast.runner.state import HOST_KEYS, LAYOUT
+from holdfast.runner.state import FORMER_LAYOUT, HOST_KEYS, LAYOUT
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 
@@ -43,20 +43,22 @@ Reach = Callable[[Host], Awaitable[Wire]]
 Keep = Callable[[RunContext], Awaitable[None]]
 
 
-def read_layout(folder: Path) -> Layout | None:
+def read_layout(folder: Path, name: str = LAYOUT) -> Layout | None:
     """Return the layout that an operator's folder knows; None before the first apply has ended. Raises RunError."""
     try:
-        return saved_layout(json.loads((folder / LAYOUT).read_text()))
+        return saved_layout(json.loads((folder / name).read_text()))
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise RunError(f"{folder / LAYOUT} cannot be read ({error}): holdfast join gets it again") from error
+        raise RunError(f"{folder / name} cannot be read ({error}): holdfast join gets it again") from error
 
 
 def write_layout(folder: Path, layout: Layout) -> None:
     """Write the layout atomically. It inherits ``last_folder``, which no cluster file tells. Raises RunError."""
-    if former := read_layout(folder):
-        layout = replace(layout, last_folder=max(layout.last_folder, former.last_folder))
+    former = read_layout(folder)
+    if last := former or read_layout(folder, FORMER_LAYOUT):
+        layout = replace(layout, last_folder=max(layout.last_folder, last.last_folder))
+    if former:
         # A host that has left comes back reinstalled, or its address goes to another machine.
         for address in {host.address for host in former.hosts} - {host.address for host in layout.hosts}:
             KnownKeys(folder / HOST_KEYS).forget(address)
@@ -65,7 +67,8 @@ def write_layout(folder: Path, layout: Layout) -> None:
 
 def forget_layout(folder: Path) -> None:
     """Forget the servers of a cluster: none of them is left, and the next apply may name any others."""
-    files.remove(folder.resolve() / LAYOUT)
+    if (layout := folder.resolve() / LAYOUT).exists():
+        files.move(layout, layout.with_name(FORMER_LAYOUT))
 
 
 def refuse_tunnel_switch(now: Layout | None, design: Design) -> None:

@@ -2,12 +2,14 @@
 
 import json
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from holdfast.host import records
 from holdfast.model.site_state import Report
 
 from .facts import Facts
+from .lineage import SAVED_HEARTBEATS
 from .sessions import psql
 from .standby import History
 
@@ -40,6 +42,7 @@ SELECT json_build_object(
     'until', extract(epoch FROM greatest(max(at), pg_last_xact_replay_timestamp())),
     'transactions', pg_snapshot_xmax(pg_current_snapshot())::text::bigint
         - (SELECT sum(beats)::bigint FROM public.holdfast_heartbeat),
+    'heartbeats', json_agg(json_build_array(timeline, host, extract(epoch FROM at))),
     'authors', json_object_agg(timeline, host))
 FROM (SELECT * FROM public.holdfast_heartbeat ORDER BY timeline DESC LIMIT :timelines) AS newest;
 """
@@ -50,11 +53,19 @@ def start_of(segment: str, facts: Facts) -> int:
     return (int(segment[8:16], 16) << 32) + int(segment[16:], 16) * facts.segment_mb * 2**20
 
 
+def save_heartbeats(path: Path, heartbeats: list[object]) -> None:
+    """Save the heartbeats when a timeline has ended. A full disk must not keep this member from reporting."""
+    with suppress(OSError):
+        if records.read_or(list[object], path, [])[:-1] != heartbeats[:-1]:
+            records.write(path, heartbeats, 0o600)
+
+
 def beat(facts: Facts, term: int) -> Report:
     """Write a heartbeat if this member leads, and return its report. Raises Failed or OSError while it is down."""
     session = ("-d", f"port={facts.port} dbname=postgres replication=database connect_timeout=2")
     values = {"host": facts.name, "slot": SLOT, "timelines": str(TIMELINES)}
     found = json.loads(psql(facts.programs, session, QUERIES, TIMEOUT_S, {}, **values))
+    save_heartbeats(Path(facts.data, SAVED_HEARTBEATS), sorted(found["heartbeats"] or []))
     wal = Path(facts.data, "pg_wal")
     names = sorted(each.name for each in wal.iterdir())
     # An empty one only keeps its number from being used again (`recovery.py`).

@@ -8,6 +8,7 @@ import signal
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands
@@ -15,6 +16,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within
 
 from .limits import LIMITS
+from .lineage import check_lineage
 from .postmaster import why_it_ended
 from .replay import (
     ENDED_TOO_EARLY,
@@ -105,14 +107,14 @@ class Recovery:
         end = take_archive_end(self.data)
         if note and note.timeline:
             self._keep_timelines_apart(note)
-        recovered, log = self._replay(), self._log()
+        recovered, log = self._replay(end.lineage), self._log()
         if not recovered and ENDED_TOO_EARLY not in log:
             raise Failed(f"the WAL cannot be replayed: {why_it_failed(log)}")
         if (gap := missing_wal(log, end)) and not up_to_gap:
             raise Failed(gap)
         if not recovered:
             print("nothing was written after the recovery target: replaying all WAL")
-            if not self._replay(**stop_at_last_record(log)):
+            if not self._replay(end.lineage, **stop_at_last_record(log)):
                 raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
         if note and not note.timeline:
             refuse_used_timeline(newest_timeline(self.data), end.segment)
@@ -155,13 +157,14 @@ class Recovery:
                 self._fetch(path.name, path)
             run("touch", path).checked()
 
-    def _replay(self, **settings: str) -> bool:
+    def _replay(self, lineage: str, /, **settings: str) -> bool:
         """Run the recovery, and open every database; return False if the server gave up."""
         with self._server(**UNARCHIVED, **settings) as is_up:
             if is_up:
                 self._open_databases()
+                check_lineage(lineage, partial(self._sql, "postgres"))
         if not is_up and (room := room_for_prepared(self._log())):
-            return self._replay(**(settings | room))
+            return self._replay(lineage, **(settings | room))
         return is_up
 
     @contextmanager

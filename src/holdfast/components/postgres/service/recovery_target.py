@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from holdfast.host import commands, records
+from holdfast.host import commands
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
@@ -22,15 +22,13 @@ from holdfast.host.waiting import FOREVER
 from .dcs import Dcs
 from .dropped_tables import last_drop
 from .facts import Facts, read_facts
+from .lineage import HEARTBEATS, SAVED_HEARTBEATS, Heartbeat, lineage_options, parse_heartbeats
 from .recovery import fork_in
 from .restore_note import RestoreNote
-from .sessions import SUPERUSER, environment_of, psql
+from .sessions import SUPERUSER, environment_of, psql, run
 
 # The last segment of a timeline that a failover has ended is archived only as the first one of the next.
 LAST_SEGMENT_S = 60.0
-HEARTBEATS = (
-    "SELECT json_agg(json_build_array(timeline, host, extract(epoch FROM at))) FROM public.holdfast_heartbeat"
-)
 
 
 def main(path: str, wanted: str, *hosts: str) -> None:
@@ -78,15 +76,18 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
     note = RestoreNote(wanted, since=datetime.now(UTC).isoformat())
     if "@" in wanted:
         return from_other_site(facts, note, hosts)
+    beats = heartbeats(facts) if hosts else []
+    lineage_at = partial(lineage_options, beats or saved_heartbeats(facts))
     if wanted == "latest":
-        return replace(note, to=("latest",))
+        return replace(note, to=("latest", *lineage_at(math.inf)))
     if wanted == "before-drop":
         # The dead catalogue rows with the names must be in the files.
         try_sql(facts, "postgres", "CHECKPOINT")
         drop = last_drop(Path(facts.data), f"{facts.programs}/pg_waldump", partial(table_names, facts))
         if drop is None:
             raise Failed("no dropped table or database was found in the WAL on the server: give the time with --to")
-        return replace(note, to=("lsn", drop.before), at=f"{drop.at}+00:00", what=drop.what)
+        lineage = lineage_at(datetime.fromisoformat(f"{drop.at}+00:00").timestamp())
+        return replace(note, to=("lsn", drop.before, *lineage), at=f"{drop.at}+00:00", what=drop.what)
     abandoned = [(datetime.fromisoformat(each.until), each.before or 0) for each in past if each.until]
     if wanted == "undo" and not abandoned:
         raise Failed("nothing was restored here yet, so there is nothing to undo")
@@ -95,9 +96,17 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
     timeline = next((timeline for until, timeline in abandoned if until >= at), 0)
     if hosts and not timeline:
         # PostgreSQL would look for the latest only up to the first number that the other site has used.
-        own = {number: until_s for number, host, until_s in heartbeats(facts) if host in hosts}
+        own = {number: until_s for number, host, until_s in beats if host in hosts}
         timeline = timeline_at(at.timestamp(), own)
-    return replace(to_time(note, at), timeline=timeline)
+    note = to_time(note, at)
+    lineage = () if any(has_discarded(restore, at) for restore in past) else lineage_at(at.timestamp())
+    return replace(note, to=(*note.to, *lineage), timeline=timeline)
+
+
+def has_discarded(restore: RestoreNote, at: datetime) -> bool:
+    """Tell whether a past restore may have discarded the data of a time. They may be asked for, as --undo does."""
+    is_before_end = bool(restore.until and at <= datetime.fromisoformat(restore.until))
+    return is_before_end and (not restore.at or datetime.fromisoformat(restore.at) < at)
 
 
 def to_time(note: RestoreNote, at: datetime) -> RestoreNote:
@@ -113,7 +122,8 @@ def from_other_site(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> Re
     """
     wanted, _, folder = note.wanted.partition("@")
     archived = commands.output((facts.archive, "timelines", facts.data, "--from", folder), FOREVER).split()
-    theirs = their_timelines(heartbeats(facts), hosts, set(map(int, archived)))
+    beats = heartbeats(facts)
+    theirs = their_timelines(beats, hosts, set(map(int, archived)))
     if not theirs:
         way = "if it is down, bring it back first: holdfast restore --latest"
         raise Failed(f"the database knows of no time when that site was in charge; {way}")
@@ -121,7 +131,8 @@ def from_other_site(facts: Facts, note: RestoreNote, hosts: Sequence[str]) -> Re
     note = to_time(note, at) if at else replace(note, to=("latest",))
     timeline = timeline_at(at.timestamp() if at else math.inf, theirs) or max(theirs)
     fork = fork_in(Path(facts.data, "pg_wal", f"{timeline:08X}.history"))
-    return replace(note, to=(*note.to, "--from", folder), timeline=timeline, fork=fork)
+    lineage = lineage_options(beats, min(at.timestamp() if at else math.inf, theirs[timeline]))
+    return replace(note, to=(*note.to, "--from", folder, *lineage), timeline=timeline, fork=fork)
 
 
 def their_timelines(
@@ -134,9 +145,15 @@ def their_timelines(
     return {number: until_s for number, host, until_s in beats if host not in hosts and number in archived}
 
 
-def heartbeats(facts: Facts) -> list[tuple[int, str, float]]:
+def heartbeats(facts: Facts) -> list[Heartbeat]:
     """Return the timelines that led to the present data, with who wrote each until when; none without two sites."""
-    return records.parse(list[tuple[int, str, float]], try_sql(facts, "postgres", HEARTBEATS).strip() or "[]")
+    return parse_heartbeats(try_sql(facts, "postgres", HEARTBEATS))
+
+
+def saved_heartbeats(facts: Facts) -> list[Heartbeat]:
+    """Return the heartbeats of a server that is down. The time of the last one is only when its timeline began."""
+    path = Path(facts.data, SAVED_HEARTBEATS)
+    return parse_heartbeats(run("cat", path).stdout) if path.exists() else []
 
 
 def timeline_at(at_s: float, ends_s: Mapping[int, float]) -> int:

@@ -26,11 +26,12 @@ UNREADABLE = re.compile(r'FATAL:  could not restore file "(.+)" from archive')
 class ArchiveEnd:
     """``segment``: the newest that any repository had on the target's timeline before the replay, "" if unknown.
 
-    ``backup_s``: the earliest Unix time to which the backup can be restored.
+    ``backup_s``: the earliest Unix time to which the backup can be restored. ``lineage``: for `check_lineage`.
     """
 
     segment: str = ""
     backup_s: float = 0.0
+    lineage: str = ""
 
 
 def take_archive_end(data: Path) -> ArchiveEnd:

@@ -13,6 +13,7 @@ import pwd
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +21,7 @@ from holdfast.host import commands, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 
+from .lineage import check_lineage
 from .partial_restore import dump, only_one_with, restore_database, restore_table
 from .postmaster import remove_stale_pid_file
 from .recovery import UNREACHABLE
@@ -150,6 +152,11 @@ def start(data: Path, hba: str = HBA_FOR_PEOPLE) -> None:
     # Nothing was written after the recovery target.
     if not is_up and not comes_up(data, settings | stop_at_last_record(said), log):
         raise Failed(f"the restored copy does not start: {why_it_failed(log.read_text(errors='replace'))}")
+    try:
+        check_lineage(end.lineage, partial(sql, data, "postgres"))
+    except Failed:
+        stop(data)
+        raise
 
 
 def comes_up(data: Path, settings: dict[str, str], log: Path) -> bool:
