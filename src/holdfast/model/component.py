@@ -14,6 +14,8 @@ from holdfast.model.terms import Terms
 Protocol = Literal["tcp", "udp", "vrrp"]
 # The interface that has a host's address in a cluster with WireGuard.
 TUNNEL = "wg-holdfast"
+# Files *.nft in this folder are loaded again when a host repairs its flushed firewall.
+FIREWALL_TABLES = "/etc/holdfast/firewall.d"
 # The largest packet that the tunnel sends between public addresses: the smallest MTU that providers have.
 TUNNEL_PACKET_BYTES = 1400
 T = TypeVar("T", bound=Terms)

@@ -14,6 +14,7 @@ class Code(Enum):
 
     DISK_NEARLY_FULL = "a disk is running out of space or inodes"
     SSH_PASSWORD_LOGIN = "sshd accepts passwords"  # noqa: S105
+    FIREWALL_RELOADED = "the firewall was flushed within the last day, and the host reloaded it"
     PORT_UNREACHABLE = "a host cannot reach a port that it needs on another host"
     TUNNEL_PEER_SILENT = "a host has had no WireGuard handshake with another one for three minutes"
     DEVICE_FAILING = "a disk, memory module, sensor, network card or clock shows early signs of failure"

@@ -3,8 +3,9 @@
 import re
 from zlib import crc32
 
-from holdfast.model.component import TUNNEL, Context, Flow
-from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User
+from holdfast.components.firewall.readings import RELOADED
+from holdfast.model.component import FIREWALL_TABLES, TUNNEL, Context, Flow
+from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
 from holdfast.model.spec import Spec
 from holdfast.model.templates import render
 
@@ -13,6 +14,7 @@ RULES, TWICE = "/etc/holdfast/firewall.nft", "/etc/holdfast/twice.nft"
 OUTGOING, OUTGOING_TABLE = "/etc/holdfast/outgoing.nft", "holdfast_outgoing"
 NFT = "/usr/sbin/nft"
 IN_FORCE = "/usr/local/lib/holdfast/firewall-in-force"
+REPAIR, REPAIR_UNIT = "/usr/local/lib/holdfast/firewall-repair", "holdfast-firewall-repair"
 COMMENT_MAX_BYTES = 127
 # A heartbeat, a vote or an entry of the log; not a snapshot.
 SMALL_BYTES = 1000
@@ -45,6 +47,19 @@ def build(context: Context) -> tuple[Part, ...]:
         File(IN_FORCE, render(__package__, "in_force.sh.j2", nft=NFT, rules=RULES), mode=0o755),
         # The unit stays "active" when somebody flushes all tables or adds a rule: ask the kernel.
         Step("load the table", ("systemctl", "restart", UNIT), unless=(IN_FORCE,)),
+        *_repair(),
+    )
+
+
+def _repair() -> tuple[Part, ...]:
+    """Return the script that reloads flushed tables, and the socket that starts it whenever rules change."""
+    paths = {"rules": RULES, "twice": TWICE, "outgoing": OUTGOING, "more": FIREWALL_TABLES, "reloaded": RELOADED}
+    script = render(__package__, "repair.sh.j2", nft=NFT, unit=UNIT, outgoing_table=OUTGOING_TABLE, **paths)
+    service = render(__package__, "repair.service.j2", unit=UNIT, program=REPAIR)
+    return (
+        File(REPAIR, script, mode=0o755),
+        File(f"/etc/systemd/system/{REPAIR_UNIT}.service", service),
+        *running_unit(f"{REPAIR_UNIT}.socket", render(__package__, "repair.socket.j2")),
     )
 
 

@@ -3,7 +3,10 @@
 import re
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.warnings import Code, Warnings
 
+# Touched when the host has reloaded a flushed table.
+RELOADED = "/run/holdfast-firewall-reloaded"
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 
 
@@ -16,8 +19,18 @@ def read_table(output: Output) -> Reading:
     if "policy drop" not in output.stdout:
         return Reading(State.DOWN, reason="the input chain does not drop by default")
     found = _DROPPED.search(output.stdout)
+    if not found:
+        return Reading(State.DOWN, reason="the input chain has lost its rules")
     accepted = sum(" accept" in line for line in output.stdout.splitlines())
-    return Reading(State.OK, facts={"rules": str(accepted), "dropped_packets": found.group(1) if found else "0"})
+    facts = {"rules": str(accepted), "dropped_packets": found.group(1)}
+    return Reading(State.OK, facts=facts, warnings=_reload_warning(output.stdout))
+
+
+def _reload_warning(stdout: str) -> Warnings:
+    if not (reloaded := re.match("reloaded (.+)", stdout)):
+        return {}
+    what = f"something flushed the firewall at {reloaded[1]}, and the host reloaded it"
+    return {Code.FIREWALL_RELOADED: f"{what}. Delete {RELOADED} to clear this warning"}
 
 
 def read_outgoing(output: Output) -> Reading:

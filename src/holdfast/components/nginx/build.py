@@ -7,13 +7,14 @@ from holdfast.components.nginx import listeners
 from holdfast.components.nginx.listeners import FOLDER, HTTP_PORT, HTTPS_PORT
 from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, names_of
-from holdfast.model.component import Binding, Context, Declaration, Drain, Need, Offer
+from holdfast.model.component import FIREWALL_TABLES, Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
 from holdfast.model.parts import (
     Certificate,
     Directory,
     Effect,
     File,
+    Link,
     Package,
     Part,
     Secret,
@@ -118,6 +119,7 @@ def build(context: Context) -> tuple[Part, ...]:
 def _restart(options: NginxOptions) -> tuple[Part, ...]:
     words = {"closing": CLOSING, "restart": HOLD, "drain_s": DRAIN_S, "local_name": LOCAL_NAME, "unit": UNIT}
     return (
+        Link(f"{FIREWALL_TABLES}/visitors.nft", VISITORS),
         File(HOLD, render(__package__, "restart.nft.j2", ports=listeners.public_ports(options), hold_s=HOLD_S)),
         File(RESTART, render(__package__, "restart.sh.j2", **words), mode=0o755),
     )
