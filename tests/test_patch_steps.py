@@ -110,8 +110,13 @@ def test_after_a_failure_nothing_is_stopped_and_others_keep_off(host: Host, fail
 def test_another_host_gets_the_same_answers(host: Host, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queries, "TLS", certified(tmp_path))
     server = peers.Server(tmp_path, lambda link: queries._reply(host.facts, link), 30)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    monkeypatch.setattr(queries, "ANSWERS", str(tmp_path / "s"))
+    local = socket.create_server(queries.ANSWERS, family=socket.AF_UNIX)
+    with local, socket.create_server(("127.0.0.1", 0)) as listener:
         threads = [Thread(target=lambda: server.answer(listener.accept()[0]), daemon=True) for _ in range(2)]
+        threads += [
+            Thread(target=lambda: queries.look_up(host.facts, local.accept()[0]), daemon=True) for _ in range(2)
+        ]
         for thread in threads:
             thread.start()
         other = replace(host.facts, host="b", port=listener.getsockname()[1])

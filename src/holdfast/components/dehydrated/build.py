@@ -113,7 +113,8 @@ def _tried(path: str, content: str, sensitive: bool = False) -> File:
 
 def _units(host: Host) -> Iterator[Part]:
     for unit, template in ((SERVICE, "acme.service.j2"), (f"{NAME}-peers@.service", "peers@.service.j2")):
-        yield File(f"/etc/systemd/system/{unit}", render(__package__, template, program=PROGRAM))
+        text = render(__package__, template, program=PROGRAM, writable=(STATE, FOLDER))
+        yield File(f"/etc/systemd/system/{unit}", text)
     socket = render(__package__, "peers.socket.j2", address=host.address, port=PORT)
     yield from running_unit(f"{NAME}-peers.socket", socket)
     yield from running_unit(TIMER, render(__package__, "acme.timer.j2"))

@@ -6,7 +6,7 @@ from dataclasses import asdict
 from typing import Any
 
 from holdfast.model.component import Context, Declaration, Need, Neighbour, Peer
-from holdfast.model.parts import Directory, File, Link, Package, Part, literal, running_unit, value
+from holdfast.model.parts import Directory, File, Link, Package, Part, User, literal, running_unit, value
 from holdfast.model.programs import PROBES, launcher, package, probing, shared
 from holdfast.model.spec import Host, Layer, Problem, Spec
 from holdfast.model.templates import render
@@ -16,6 +16,7 @@ from holdfast.model.updates import PROGRAM
 PORT = 7907
 PURPOSE = "patch"
 SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
+USER = "holdfast-patch"
 SERVICE = "holdfast-patch.service"
 
 
@@ -39,32 +40,38 @@ def build(context: Context) -> tuple[Part, ...]:
     keeps_lock = any(each.host == context.host for each in context.bound(DcsTerms))
     return (
         Package("python3"),
+        User(USER),
         Directory(STATE, mode=0o700),
         *package(__package__, "patch_tool"),
         launcher("patch", "patch_tool "),
         *shared("holdfast.model.updates"),
-        *_certificates(context.host.name, PURPOSE),
-        *(_certificates(context.host.name, "dcs") if keeps_lock else ()),
+        *_certificates(context.host.name, PURPOSE, USER),
+        *(_certificates(context.host.name, "dcs", "root") if keeps_lock else ()),
         *_units(context),
     )
 
 
-def _certificates(host: str, purpose: str) -> Iterator[Part]:
+def _certificates(host: str, purpose: str, owner: str) -> Iterator[Part]:
     yield File(f"{SETTINGS}/{purpose}/ca.crt", value(f"pki/ca/{purpose}.crt"))
     yield File(f"{SETTINGS}/{purpose}/host.crt", value(f"pki/{purpose}/{host}.crt"))
-    yield File(f"{SETTINGS}/{purpose}/host.key", value(f"pki/{purpose}/{host}.key"), mode=0o600, sensitive=True)
+    yield File.private(f"{SETTINGS}/{purpose}/host.key", value(f"pki/{purpose}/{host}.key"), owner)
 
 
 def _units(context: Context) -> Iterator[Part]:
     every = context.spec.patch_every
     words = {"program": PROGRAM, "state": STATE, "address": context.host.address, "port": PORT, "every": every}
-    for name in ("patch.service", "patch@.service", "patch-peers@.service"):
-        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", **words))
+    for name in ("patch.service", "patch@.service", "patch-answers@.service", "patch-peers@.service"):
+        yield File(f"{UNITS}/holdfast-{name}", render(__package__, f"{name}.j2", user=USER, **words))
     # Enabled, but no `Unit`: it runs only while there is an order.
     yield Link(f"{UNITS}/multi-user.target.wants/{SERVICE}", f"{UNITS}/{SERVICE}")
-    for name in ("patch-peers.socket", "patch-look.timer", *(("patch.timer",) if every else ())):
+    for name in (
+        "patch-answers.socket",
+        "patch-peers.socket",
+        "patch-look.timer",
+        *(("patch.timer",) if every else ()),
+    ):
         unit = f"holdfast-{name}"
-        yield from running_unit(unit, render(__package__, f"{name}.j2", **words))
+        yield from running_unit(unit, render(__package__, f"{name}.j2", user=USER, **words))
 
 
 def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Part, ...]:

@@ -1,10 +1,12 @@
 """patch VERB: the commands of a host that concern its updates. Requests and answers are JSON.
 
-Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd work and answer.
+Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd work, answer and
+look-up.
 """
 
 import json
 import os
+import socket
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -108,6 +110,7 @@ def main(verb: str = "", heard: str = "0") -> None:
         "schedule": _schedule,
         "work": _work,
         "answer": lambda: queries.serve(_facts()),
+        "look-up": lambda: queries.look_up(_facts(), socket.socket(fileno=0)),
     }
     if verb not in verbs:
         raise Failed(__doc__)

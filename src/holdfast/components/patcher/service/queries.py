@@ -22,6 +22,7 @@ from .state import CLAIM, SETTINGS, Facts, last_turn
 
 T = TypeVar("T")
 TLS = SETTINGS / "patch"
+ANSWERS = "/run/holdfast-patch-answers.sock"
 OPERATORS_LOCK = Path("/run/holdfast-apply.lock")
 CONNECT_TIMEOUT_S, ANSWER_TIMEOUT_S = 10.0, 60.0
 
@@ -81,7 +82,7 @@ def _call(facts: Facts, host: str, question: str) -> dict[str, Any]:
 
 
 def serve(facts: Facts) -> None:
-    """Answer the connection on standard input, if a host of the cluster has made it."""
+    """Answer the connection on standard input, if a host of the cluster has made it. Runs without privileges."""
     peers.Server(TLS, partial(_reply, facts), CONNECT_TIMEOUT_S).answer(socket.socket(fileno=0))
 
 
@@ -89,7 +90,19 @@ def _reply(facts: Facts, link: ssl.SSLSocket) -> None:
     certificate: Any = link.getpeercert()
     for host, address in facts.addresses.items():
         if ("IP Address", address) in certificate["subjectAltName"]:
-            peers.send(link, _answer(facts, host, link.recv(64).decode(errors="replace")))
+            question = link.recv(64)
+            with socket.socket(socket.AF_UNIX) as local:
+                local.connect(ANSWERS)
+                local.sendall(host.encode() + b" " + question)
+                peers.send(link, next(peers.receive(dict[str, Any], local, ANSWER_TIMEOUT_S)))
+
+
+def look_up(facts: Facts, local: socket.socket) -> None:
+    """Answer the question that `serve` passes on as ``HOST WORD``, and close the connection. Runs as root."""
+    with local:
+        asker, _, question = local.recv(256).decode(errors="replace").partition(" ")
+        if asker in facts.addresses:
+            peers.send(local, _answer(facts, asker, question))
 
 
 def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str]:
