@@ -32,8 +32,15 @@ as_root() {
     if is_root; then
         "$@"
     else
-        sudo -E env "PATH=$PATH" "$@"
+        # Root must leave no caches in the user's home or beside the source.
+        sudo -EH env "PATH=$PATH" PYTHONDONTWRITEBYTECODE=1 "$@"
     fi
+}
+
+# As as_root, for tests and benchmarks: what they write into this clone goes to its owner, also after Ctrl-C.
+as_root_in_clone() {
+    # shellcheck disable=SC2016
+    as_root bash -c 'trap "[ -O . ] || chown -hR --from=0 --reference=. ." EXIT; "$@"' - "$@"
 }
 
 need_root() {

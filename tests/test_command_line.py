@@ -316,6 +316,6 @@ def test_the_list_of_verbs_loads_none_of_them() -> None:
     loaded = "import sys, holdfast.cli.version; print([each for each in sys.modules if each.startswith('holdfast')])"
     done = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, timeout=60)
     modules = set(ast.literal_eval(done.stdout))
-    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "version", "terminal", "verbs")}
+    light = {f"{PACKAGE}.{name}" for name in ("dispatch", "ownership", "version", "terminal", "verbs")}
     assert {each for each in modules if house.layer(each) not in ("", "model")} == {PACKAGE, *light}
     assert not modules & {"holdfast.model.spec", "holdfast.model.component"}

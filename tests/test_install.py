@@ -11,6 +11,7 @@ import pytest
 from ruamel.yaml import YAML
 
 import house
+from clikit import a_shop
 from holdfast import __version__
 from holdfast.cli.demo import EXAMPLE
 from holdfast.design.load import load
@@ -107,7 +108,9 @@ def test_pipx_installs_a_command_that_needs_no_clone(dist: Path, suffix: str, tm
     assert "PostgreSQL" in (folder / "design.html").read_text()
 
     (example,) = tmp_path.glob(f"venvs/holdfast-ha/lib/*/site-packages/holdfast/{EXAMPLE.name}")
-    assert load(example / "cluster.yaml") == load(house.ROOT / "cluster.yaml")
+    # A copy, because the clone may have the state of a demo.
+    a_shop(tmp_path / "clone")
+    assert load(example / "cluster.yaml") == load(tmp_path / "clone/cluster.yaml")
 
 
 def test_the_changelog_begins_with_this_version_or_an_unreleased_one() -> None:

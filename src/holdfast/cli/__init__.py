@@ -10,6 +10,7 @@ import typer
 
 from holdfast import __version__
 from holdfast.cli.dispatch import VerbGroup
+from holdfast.cli.ownership import files_owned_by_user
 
 app = typer.Typer(
     name="holdfast",
@@ -46,4 +47,5 @@ def main() -> None:
     for stream in (sys.stdout, sys.stderr):
         # A sign that the terminal does not know becomes a question mark, not a traceback.
         stream.reconfigure(errors="replace")  # type: ignore[union-attr]
-    app()
+    with files_owned_by_user():
+        app()

@@ -1,6 +1,8 @@
 """The demo: a cluster on real machines, a power cut, and what clients saw of it."""
 
 import asyncio
+import os
+import shlex
 import shutil
 import sys
 from dataclasses import replace
@@ -101,16 +103,24 @@ def leading_host(design: Design, status: Status) -> str:
 
 
 def _farewell(file: Path, design: Design) -> tuple[str, ...]:
-    named = "" if file == CLUSTER_FILE else f" -f {file}"
+    named = "" if file == CLUSTER_FILE else f" -f {shlex.quote(str(file))}"
+    # sudo searches only the system's folders for programs.
+    is_installed = sys.argv[0] in ("/usr/bin/holdfast", "/usr/local/bin/holdfast")
+    program = "holdfast" if is_installed else shlex.quote(sys.argv[0])
+    as_root = f"sudo {program}" if "SUDO_UID" in os.environ else program
+    suggestions = {
+        f"{program} status{named} --watch": "the whole cluster on one page",
+        f"{program} drill list{named}": "the disasters it can be put through",
+        f"{as_root} prove{named}": "a dozen of them, with a report to show",
+        f"{program} switchover{named}": "move the database leader in a planned way",
+        f"{as_root} lab power off NAME{named}": "your own power cut; then: power on",
+        f"{program} topology{named} --svg FILE": "a picture of it",
+        f"{as_root} lab down{named}": "remove the machines",
+    }
+    width = max(map(len, suggestions))
     return (
         f"Everything is left running. The shop: https://{design.spec.entry.vip}/",
         f"  (its certificate is signed by this cluster's own CA: {authority_file(file)})",
-        "Next:" if shutil.which("holdfast") else f"Next, with {sys.argv[0]}:",
-        f"  holdfast status{named} --watch        the whole cluster on one page",
-        f"  holdfast drill list{named}            the disasters it can be put through; then: drill run NAME",
-        f"  holdfast prove{named}                 a dozen of them, with a report to show",
-        f"  holdfast switchover{named}            move the database leader in a planned way",
-        f"  holdfast lab power off NAME{named}    your own power cut; then: power on",
-        f"  holdfast topology{named} --svg FILE   a picture of it",
-        f"  holdfast lab down{named}              remove the machines",
+        "Next:",
+        *(f"  {command:<{width}}   {purpose}" for command, purpose in suggestions.items()),
     )

@@ -333,6 +333,9 @@ def _pinned(release: Path) -> str:
             return ""
     except FileNotFoundError:
         return ""
+    except PermissionError:
+        hint = f'if sudo has made it: sudo chown -R "$USER" {release.parent}'
+        raise _refusal(release, "you have no permission to read this", hint) from None
     except (OSError, ValueError, LookupError, TypeError, RecursionError):
         digest = ""
     if not _DIGEST.fullmatch(digest):

@@ -1,0 +1,87 @@
+"""Files that a command creates as root in a user's folder belong to that user afterwards.
+
+Python's audit events name every file that this process creates, so no command has to remember its outputs, and files
+that root has put there for other reasons are left alone.
+"""
+
+import os
+import stat
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+# Repeated here because importing the vault would slow down the start of every command.
+_STATE_FOLDER = ".holdfast"
+
+
+@contextmanager
+def files_owned_by_user() -> Iterator[None]:
+    """When the block ends, give the files that it created to the user of sudo, or else to the current folder's owner.
+
+    State folders are given back whole, since a killed command or version 1.0.0 may have left files of root in them.
+    Does nothing unless this process is root and that user is not.
+    """
+    uid, gid = _user() if os.geteuid() == 0 else (0, 0)
+    if not uid:
+        yield
+        return
+    # A state folder in a shared place such as /tmp may be root's own.
+    created = {Path(_STATE_FOLDER).absolute()} if Path().stat().st_uid == uid else set()
+
+    def record(event: str, arguments: tuple[Any, ...]) -> None:
+        with suppress(OSError):
+            if path := _created_path(event, arguments):
+                created.add(next((folder for folder in path.parents if folder.name == _STATE_FOLDER), path))
+
+    sys.addaudithook(record)
+    try:
+        yield
+    finally:
+        for path in sorted(created):
+            # Temporary files are gone by now, and some file systems have no owners.
+            with suppress(OSError):
+                _hand_over(path, uid, gid)
+
+
+def _user() -> tuple[int, int]:
+    folder = Path().stat()
+    return int(os.environ.get("SUDO_UID") or folder.st_uid), int(os.environ.get("SUDO_GID") or folder.st_gid)
+
+
+def _created_path(event: str, arguments: tuple[Any, ...]) -> Path | None:
+    """Return the absolute path that an audit event is about to create, if any."""
+    match event, arguments:
+        case "open", (name, _, flags) if flags & os.O_CREAT and not isinstance(name, int):
+            folder_fd = -1
+        case ("os.mkdir", (name, _, folder_fd)) | ("os.rename" | "os.symlink", (_, name, *_, folder_fd)):
+            pass
+        case _:
+            return None
+    path = Path(f"/proc/self/fd/{folder_fd}" if folder_fd >= 0 else "", os.fsdecode(name))
+    return path.parent.resolve() / path.name if event == "os.rename" or not os.path.lexists(path) else None
+
+
+def _hand_over(path: Path, uid: int, gid: int) -> None:
+    """Give a file or tree to a user who could have created it there. No link in it is followed."""
+
+    def change_owner(name: str, folder_fd: int) -> None:
+        entry = os.stat(name, dir_fd=folder_fd, follow_symlinks=False)
+        # A file with a second name may be a system file.
+        if entry.st_uid == 0 and (stat.S_ISDIR(entry.st_mode) or entry.st_nlink == 1):
+            os.chown(name, uid, gid, dir_fd=folder_fd, follow_symlinks=False)
+
+    parent_fd = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        parent = os.fstat(parent_fd)
+        is_shared = parent.st_mode & stat.S_IWOTH
+        if parent.st_uid != uid and not (is_shared and "SUDO_UID" in os.environ):
+            return
+        if stat.S_ISDIR(os.stat(path.name, dir_fd=parent_fd, follow_symlinks=False).st_mode):
+            for _, folders, names, folder_fd in os.fwalk(path.name, topdown=False, dir_fd=parent_fd):
+                for name in (*folders, *names):
+                    change_owner(name, folder_fd)
+        change_owner(path.name, parent_fd)
+    finally:
+        os.close(parent_fd)
