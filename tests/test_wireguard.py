@@ -229,6 +229,12 @@ def test_a_host_cannot_write_what_it_likes_into_the_files_of_others(mesh: Mesh, 
         mesh.plan(meshed())
 
 
+def test_a_host_cannot_claim_the_key_of_an_absent_one(mesh: Mesh) -> None:
+    mesh.keyed["c"].keys = mesh.keyed["b"].keys
+    with pytest.raises(RunError, match="b and c have the same key"):
+        asyncio.run(replace(mesh.cluster(meshed()), without=frozenset("b")).plan())
+
+
 def test_a_running_cluster_cannot_leave_its_tunnel(mesh: Mesh) -> None:
     with pytest.raises(RunError, match="cannot be switched off"):
         mesh.plan(replace(meshed(), wireguard=False))

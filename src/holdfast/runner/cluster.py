@@ -280,7 +280,7 @@ class Cluster:
         await self._keep_state(ctx, command)
         keep = partial(self._keep_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep)
-        self.vault.remember(await public_keys(self.design, ctx.fleet))
+        self.vault.remember(await public_keys(self.design, ctx.fleet, self.vault.public_keys))
         if not self.vault.is_apart:
             await self._part(ctx, command)
 
@@ -354,7 +354,7 @@ class Cluster:
         return plan
 
     async def _compare(self, fleet: Fleet) -> Plan:
-        self.vault.remember(await public_keys(self.design, fleet))
+        self.vault.remember(await public_keys(self.design, fleet, self.vault.public_keys))
         host_states, unreachable = await look(self.design, fleet, self._values())
         Fleet({host: fleet.wires[host] for host in host_states}, unreachable).require_any()
         self._refuse_foreign(host_states)

@@ -24,10 +24,11 @@ def _on(design: Design, host: str) -> list[KeyPair]:
     return [part for member in design.on(host) for part in design.parts[member] if isinstance(part, KeyPair)]
 
 
-async def public_keys(design: Design, fleet: Fleet) -> dict[str, str]:
+async def public_keys(design: Design, fleet: Fleet, remembered: Mapping[str, str]) -> dict[str, str]:
     """Return the values of the key pairs on those hosts that answer. Raises RunError for one that cannot be used.
 
-    One whose command fails is left out: an apply must be able to repair that.
+    One whose command fails is left out: an apply must be able to repair that. ``remembered``: the values last
+    seen, by name, so that no host can claim the key of one that is absent.
     """
 
     async def one(host: str, wire: Wire) -> dict[str, str]:
@@ -43,7 +44,11 @@ async def public_keys(design: Design, fleet: Fleet) -> dict[str, str]:
         return found
 
     answers, _ = await each_host(fleet, one)
-    _refuse_copies(answers)
+    last_seen = {
+        host.name: {pair.name: remembered.get(pair.name, "") for pair in _on(design, host.name)}
+        for host in design.spec.hosts
+    }
+    _refuse_copies({host: keys | answers.get(host, {}) for host, keys in last_seen.items()})
     return {name: keys for own in answers.values() for name, keys in own.items()}
 
 
@@ -64,4 +69,4 @@ async def with_keys(ctx: RunContext) -> RunContext:
     for host in ctx.fleet.wires:
         for pair in _on(ctx.design, host):
             await ctx.fleet.run(host, (*pair.make, *left_out), TIMEOUT_S)
-    return replace(ctx, values={**ctx.values, **await public_keys(ctx.design, ctx.fleet)})
+    return replace(ctx, values={**ctx.values, **await public_keys(ctx.design, ctx.fleet, ctx.values)})

@@ -110,7 +110,7 @@ class Vault:
         here = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
         here |= {each.name: systemd_value(self._values[each.name]) for each in design.secrets() if each.given}
         if design.spec.ssh.operators:
-            here[LAB_KEY] = "" if design.spec.ssh.key else _lab_key(self.path.parent / LAB_KEY_FILE)
+            here[LAB_KEY] = _lab_key(self.path.parent / LAB_KEY_FILE)
         # A secret that joins the design during a rotation has one value only.
         late = design.secrets() if self.phase.overlaps else ()
         alike = {form(each.name): self._values[each.name] for each in late for form in (old, new)}
@@ -212,6 +212,11 @@ class Vault:
     def remember(self, public_keys: Mapping[str, str]) -> None:
         """Keep the public keys of hosts: the others still need them while one is away."""
         self._values |= public_keys
+
+    @property
+    def public_keys(self) -> dict[str, str]:
+        """The public keys of hosts that were remembered, by the name of their key pair."""
+        return {name: text for name, text in self._values.items() if name.startswith(f"{PUBLIC}/")}
 
     def given_to(self, layer: str, names: tuple[str, ...]) -> dict[str, str]:
         """Return variables that operators have set for a layer. Raises VaultError when one is missing."""
