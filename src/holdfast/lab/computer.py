@@ -33,10 +33,14 @@ KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "private", "--")
 
 # Shell lines for such a mount table: on some computers cgroup v2 is mounted elsewhere, or not at all.
+# A new mount sets options such as nsdelegate for the whole computer, even from there, so it repeats those in force.
 MOUNT_CGROUPS = """
 set -eu
-while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
-mount -t cgroup2 cgroup2 /sys/fs/cgroup
+if [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
+  options=$(awk '$3 == "cgroup2" { print $4 ","; exit }' /proc/mounts)
+  while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
+  mount -t cgroup2 -o "${options}rw" cgroup2 /sys/fs/cgroup
+fi
 """
 LINKS = Path("/sys/class/net")
 

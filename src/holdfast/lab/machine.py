@@ -31,14 +31,13 @@ PLAIN = ("containers", "files")
 # Runs in a mount namespace of its own, so the machine's mounts end with the machine.
 # Arguments: console log, overlay options, mount point, where `PLAIN` folders are, cgroup or nothing, then the
 # command to become.
-LAUNCH = """
+LAUNCH = f"""
 set -eu
 exec >"$1" 2>&1 </dev/null
 mount -t overlay overlay -o "$2" "$3"
 mkdir -p "$4/containers" "$4/files"
 if [ -n "$5" ]; then
-  while umount -l /sys/fs/cgroup 2>/dev/null; do :; done
-  mount -t cgroup2 cgroup2 /sys/fs/cgroup
+  {MOUNT_CGROUPS}
   mkdir -p "/sys/fs/cgroup/$5"
   echo 0 >"/sys/fs/cgroup/$5/cgroup.freeze"
   echo $$ >"/sys/fs/cgroup/$5/cgroup.procs"
