@@ -1,4 +1,4 @@
-"""A lab orders no real certificate, and changes no real DNS record or address."""
+"""A lab uses no real storage, mail service, alert receiver, authority, name server or provider."""
 
 from pathlib import Path
 
@@ -18,7 +18,7 @@ OWN = "acme_server: 'https://10.90.45.1:14000/dir'"
 
 
 def found(text: str) -> list[str]:
-    return [each.split()[0] for each in exits(parse(text, "f", lambda *_: "0" * 64))]
+    return [each.split()[0] for each in exits(parse(text, "f", lambda *_: "0" * 64), lambda _: "secret")]
 
 
 def test_the_files_of_the_lab_s_own_tests_stay_inside() -> None:
@@ -55,3 +55,32 @@ def test_it_is_refused_before_a_lab_is_made_and_when_it_is_added_later(tmp_path:
     key.touch()
     with pytest.raises(UsageError, match="would order real certificates"):
         open_cluster(file)
+
+
+SERVICES = """
+name: shop
+hosts: {a: 10.0.0.11, b: 10.0.0.12, c: 10.0.0.13}
+mail: {server: SERVER, sender: web@example.org}
+layers:
+  database: {}
+  backup:
+    to:
+      - s3: {endpoint: 'SERVER:9000', bucket: backups, access_key: a, secret_key: k}
+      - sftp: {server: SERVER, user: a, path: /a, key: k, known_hosts: k}
+  metrics:
+    heartbeat: url
+    alerts:
+      - slack: url
+      - teams: url
+      - webhook: url
+      - mail: {to: [a@b.org], server: 'SERVER:25', sender: a@b.org}
+"""
+
+
+@pytest.mark.parametrize(("server", "count"), [("10.0.0.1", 0), ("10.0.1.1", 8), ("10.0.0.1.example.org", 8)])
+def test_every_service_must_be_in_the_lab(server: str, count: int) -> None:
+    spec = parse(SERVICES.replace("SERVER", server), "f", lambda *_: "0" * 64)
+    texts = {"k": "secret", "url": f"https://10.0.0.1@{server}/secret\n"}
+    objections = list(exits(spec, texts.__getitem__))
+    assert len(objections) == count
+    assert "secret" not in "".join(objections)

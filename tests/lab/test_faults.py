@@ -338,7 +338,7 @@ def test_heal_removes_what_nobody_else_will(site: Site) -> None:
     assert len(said) == 1
     listing = subprocess.run(["nft", "list", "tables", "bridge"], capture_output=True, text=True, check=True).stdout
     assert "holdfast" not in listing
-    with_injector(site, lambda injector: arrives(injector, "a", "b"))
+    assert with_injector(site, lambda injector: arrives(injector, "a", "b"))
 
 
 def test_down_takes_faults_in_force_with_it(site: Site) -> None:

@@ -16,8 +16,9 @@ from holdfast.design.bind import BindError
 from holdfast.design.design import Design, make_design
 from holdfast.design.lab_copy import HEADING
 from holdfast.design.lab_exits import exits
-from holdfast.design.load import load, recipe_of, release_of, tree_of
+from holdfast.design.load import load, recipe_of, release_of, small_text, tree_of
 from holdfast.lab.owner import reached_from_outside
+from holdfast.lab.topology import OUTSIDE
 from holdfast.model.errors import UsageError
 from holdfast.model.parts import PICTURE, RUNBOOK
 from holdfast.model.recipe import contents
@@ -25,6 +26,7 @@ from holdfast.model.spec import Host, Source, Spec
 from holdfast.runner import gate
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
+from holdfast.runner.lab_state import HOST_KEYS, has_lab, refuse_lab_state, refuse_real_state
 from holdfast.runner.releases import Releases
 from holdfast.runner.site_switch import in_charge, keepers
 from holdfast.runner.transition import read_layout
@@ -126,10 +128,13 @@ def cluster_of(
 ) -> Cluster:
     """Return the cluster of a file.
 
-    Raises VaultError, and UsageError for unknown hosts, when none is left, or for a lab that would lead outside.
+    Raises VaultError, and UsageError for unknown hosts, when none is left, or if a lab and production would mix.
     """
     if is_lab(file):
+        refuse_real_state(state_folder(file))
         refuse_exits(file, design.spec)
+    else:
+        refuse_lab_state(state_folder(file))
     known, without = {host.name for host in design.spec.hosts}, without or ()
     vault = Vault.beside(file)
     layout = read_layout(vault.path.parent) if without else None
@@ -189,9 +194,14 @@ async def connect(where: Address) -> Wire:
     return await ssh.connect(where)
 
 
+def state_folder(file: Path) -> Path:
+    """Return the folder beside a cluster file that holds its vault, releases and history."""
+    return file.resolve().parent / FOLDER
+
+
 def authority_file(file: Path) -> Path:
     """Return where the certificate of a cluster's own authority is; not there before the first apply."""
-    return file.resolve().parent / FOLDER / "ca.crt"
+    return state_folder(file) / "ca.crt"
 
 
 def address_of(file: Path, spec: Spec, host: str) -> Address:
@@ -201,22 +211,26 @@ def address_of(file: Path, spec: Spec, host: str) -> Address:
     Raises LabError where they cannot be reached.
     """
     folder, server = file.resolve().parent, spec.host(host)
-    own = folder / FOLDER / LAB_KEY_FILE
-    key = folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else own if own.exists() else None
-    known_keys = folder / FOLDER / "known_hosts.json"
-    # Whoever applies a list of keys has logged in with one of them, so nobody can lock themselves out.
-    # The key of a lab is always on its list.
-    listed = () if key == own and not spec.ssh.key else tuple(spec.ssh.operators.values())
-    where = Address(host, server.address, spec.ssh.port, spec.ssh.user, key, known_keys, listed=listed)
+    where = Address(host, server.address, spec.ssh.port, spec.ssh.user, None, folder / FOLDER / HOST_KEYS)
     if is_lab(file):
-        return replace(where, in_lab=True, name=server.public if reached_from_outside(folder) else "")
-    user = spec.ssh.user if spec.ssh.names_user else ""
-    return replace(where, user=user, name=server.ssh or server.public, jump=spec.ssh.jump, host_key=server.host_key)
+        # Only the lab's own key is offered. While the lab is off, its addresses may lead to real servers.
+        name = server.public if reached_from_outside(folder) else ""
+        return replace(where, key=folder / FOLDER / LAB_KEY_FILE, in_lab=True, name=name)
+    return replace(
+        where,
+        user=spec.ssh.user if spec.ssh.names_user else "",
+        key=folder / Path(spec.ssh.key).expanduser() if spec.ssh.key else None,
+        # Whoever applies a list of keys has logged in with one of them, so nobody can lock themselves out.
+        listed=tuple(spec.ssh.operators.values()),
+        name=server.ssh or server.public,
+        jump=spec.ssh.jump,
+        host_key=server.host_key,
+    )
 
 
 def is_lab(file: Path) -> bool:
     """Tell whether the hosts of a cluster file are lab machines."""
-    return (file.resolve().parent / FOLDER / LAB_KEY_FILE).exists() or is_lab_copy(file)
+    return has_lab(state_folder(file)) or is_lab_copy(file)
 
 
 def beyond_lab(file: Path, spec: Spec) -> tuple[str, ...]:
@@ -241,8 +255,8 @@ def stay_in_lab(file: Path, spec: Spec) -> None:
 
 
 def refuse_exits(file: Path, spec: Spec) -> None:
-    """Raise UsageError if the machines of a lab would use a real authority, name server or provider."""
-    if found := tuple(exits(spec)):
+    """Raise UsageError if the machines of a lab would use a service outside it, such as a storage or a provider."""
+    if found := tuple(exits(spec, lambda name: small_text(file.parent / name), OUTSIDE)):
         raise UsageError(
             f"{file}: in a lab, {', and '.join(found)}: take that out, or use a holdfast lab copy; "
             "before you go on to real servers, run holdfast lab down"

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from holdfast.cli.common import address_of, authority_file, stay_in_lab
+from holdfast.cli.common import address_of, authority_file, is_lab, stay_in_lab
 from holdfast.cli.drill_maintenance import maintenance_of
 from holdfast.cli.lab import lab_of
 from holdfast.cli.progress import Progress
@@ -46,10 +46,12 @@ def environment_of(file: Path, design: Design) -> Environment:
     """
     stay_in_lab(file, design.spec)
     lab = lab_under(file, design)
+    if lab is None and not design.spec.drills_allowed and is_lab(file):
+        raise RunError(lab_obstacle() or "the lab has no machines: holdfast lab up")
     if lab is None and not design.spec.drills_allowed:
         raise RunError(
             f"{file}: these are real servers, and the file does not allow drills on them; "
-            "allow it with `drills: {allowed: true}`, or try it in a lab first: holdfast lab up"
+            "allow it with `drills: {allowed: true}`, or try it in a lab first: holdfast lab copy"
         )
     vault, progress = Vault.beside(file), Progress(sys.stderr)
     ca = authority_file(file)

@@ -7,20 +7,20 @@ from typing import Annotated
 
 import typer
 
-from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab_copy, open_design, refuse_exits
+from holdfast.cli.common import CLUSTER_FILE, FileOption, is_lab, is_lab_copy, open_design, refuse_exits, state_folder
 from holdfast.cli.terminal import Format, OutputOption, emit, say, under_way
 from holdfast.design.design import Design, plain
 from holdfast.design.lab_copy import rewritten
 from holdfast.design.load import cluster_text
 from holdfast.host import files
 from holdfast.lab import guest
-from holdfast.lab.lab import Lab, LabPlan, MachinePlan
+from holdfast.lab.lab import Lab, LabPlan, MachinePlan, lab_obstacle
 from holdfast.lab.owner import lab_name, topology_of
 from holdfast.lab.plan import Topology
 from holdfast.lab.topology import ENDPOINT
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import Spec
-from holdfast.runner.transition import forget_layout
+from holdfast.runner import lab_state
 from holdfast.runner.vault import FOLDER, LAB_KEY_FILE, Vault, private_folder
 from holdfast.wire.client import asyncssh
 
@@ -87,19 +87,17 @@ def lab_copy(
 
 
 def lab_down(file: FileOption = CLUSTER_FILE) -> None:
-    """Remove every machine of the lab and every trace of it; the image cache stays."""
+    """Remove every machine of the lab, and set its secrets and releases aside. Reports and the image cache stay.
+
+    The state of real servers is never touched.
+    """
+    folder = state_folder(file)
     with under_way("run holdfast lab down again to continue"):
-        lab_of(file, open_design(file)).down()
-    # The data went with the machines. Without a lab's key, the notes are about real servers, which must stay open.
-    if _key_file(file).exists():
-        vault = Vault.beside(file)
-        vault.forget_imports()
-        if vault.changed:
-            vault.save()
-    # Real servers may come next: they have other host keys, and know nothing of the lab's own key.
-    for path in (_key_file(file), file.resolve().parent / FOLDER / "known_hosts.json"):
-        path.unlink(missing_ok=True)
-    forget_layout(file.resolve().parent / FOLDER)
+        # Without a lab there is only state to set aside, which needs no root.
+        if lab_state.has_lab(folder) or not lab_obstacle():
+            lab_of(file, open_design(file)).down()
+        if lab_state.retire_lab_state(folder):
+            say(f"the next servers get new secrets; those of the lab are in {FOLDER}/{lab_state.FORMER_LAB}")
 
 
 def lab_status(file: FileOption = CLUSTER_FILE, output: OutputOption = Format.TEXT) -> None:
@@ -154,8 +152,12 @@ def _are(names: list[str]) -> str:
 def new_lab(file: Path, design: Design, bare: bool = False, topology: Topology | None = None) -> Lab:
     """Return the lab of a design, to be made or started; the SSH key of its machines is made on first use.
 
-    Raises UsageError for a file that would lead out of the lab.
+    Raises UsageError for a file that would lead out of the lab, or a folder with state that is not a lab's.
     """
+    folder = state_folder(file)
+    lab_state.refuse_real_state(folder)
+    if not is_lab(file) and not lab_state.is_left_by_lab(folder) and Vault.beside(file).hidden():
+        raise UsageError(f"{folder} holds secrets that were not set for a lab: {lab_state.USE_A_COPY}")
     refuse_exits(file, design.spec)
     path = _key_file(file)
     if not path.exists():
@@ -191,4 +193,4 @@ def lab_of(file: Path, design: Design, bare: bool = False, topology: Topology | 
 
 
 def _key_file(file: Path) -> Path:
-    return file.resolve().parent / FOLDER / LAB_KEY_FILE
+    return state_folder(file) / LAB_KEY_FILE

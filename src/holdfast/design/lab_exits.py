@@ -1,18 +1,64 @@
-"""What in a cluster file would let a lab order real certificates, or change real DNS records and addresses."""
+"""Where a cluster file would lead a lab to services outside it.
+
+Services are found by type, so a new engine or storage is covered without being listed here: every option that is a
+`Server`, and every file of the user that holds a URL. Only the edge needs rules of its own, for its implicit servers.
+"""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from ipaddress import IPv4Address
+from typing import get_args
 from urllib.parse import urlsplit
 
+from pydantic import BaseModel
+
+from holdfast.components import registry
 from holdfast.model.announce import LAB_ENDPOINT, Announce
+from holdfast.model.fields import Server
 from holdfast.model.spec import Spec
 
 _ADDRESS = re.compile(r"\d+(?:\.\d+){3}")
+_SERVER_VALIDATOR = get_args(Server)[1]
 
 
-def exits(spec: Spec) -> Iterator[str]:
-    """Yield for each option of the edge that would lead out of a lab what it would do there."""
+def exits(spec: Spec, read: Callable[[str], str], outside: str = "") -> Iterator[str]:
+    """Yield a clause for each option that would lead out of a lab. None repeats the content of a file.
+
+    ``read`` returns a file of the user by its name. ``outside``: the operator's address in a provider's lab.
+    """
+    yield from _edge_exits(spec)
+    local = {"localhost", "127.0.0.1", outside, *(host.name for host in spec.hosts)} - {""}
+    for option, url in _services(spec, read):
+        server = _host_of(url)
+        if server not in local and not _is_in_lab(spec, server):
+            yield f"{option} would use a real service"
+
+
+def _services(spec: Spec, read: Callable[[str], str]) -> Iterator[tuple[str, str]]:
+    """Yield the option and the URL of every service that a cluster file names."""
+    yield from _servers("mail", spec.mail)
+    for layer in spec.layers.values():
+        yield from _servers(f"layers.{layer.name}", layer.options)
+        for option, name in registry()[layer.engine].rules.files(layer).items():
+            text = read(name).strip()
+            if text.startswith(("http://", "https://")):
+                yield f"layers.{layer.name}.{option}", text
+
+
+def _servers(option: str, value: object) -> Iterator[tuple[str, str]]:
+    if isinstance(value, BaseModel):
+        for name, field in type(value).model_fields.items():
+            content = getattr(value, name)
+            if content and _SERVER_VALIDATOR in field.metadata:
+                yield f"{option}.{name}", f"//{content}"
+            yield from _servers(f"{option}.{name}", content)
+    elif isinstance(value, Mapping | tuple):
+        items = value.items() if isinstance(value, Mapping) else enumerate(value)
+        for key, item in items:
+            yield from _servers(f"{option}.{key}", item)
+
+
+def _edge_exits(spec: Spec) -> Iterator[str]:
     entry = spec.entry
     if entry.acme and not _is_in_lab(spec, _host_of(entry.acme_server)):
         yield "acme would order real certificates"

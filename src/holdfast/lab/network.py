@@ -132,7 +132,11 @@ def _ensure_way_out(plan: LabPlan) -> None:
 
 
 def nft_rules(plan: LabPlan) -> str:
-    """The lab's table, written so that loading it twice is the same as once."""
+    """The lab's table, written so that loading it twice is the same as once.
+
+    Machines reach the outside only for what installing software needs: names, the time, and the web. So they cannot
+    reach a mail server, an SFTP storage or a database of production, whatever their applications are told.
+    """
     table = table_name(plan.name)
     between_sites = [f'oifname "{router_name(plan.name)}" accept'] if plan.other_networks else []
     outward = [f'ip saddr {network} oifname != "{bridge_name(plan.name)}" masquerade' for network in networks(plan)]
@@ -143,6 +147,14 @@ table ip {table} {{
   chain way_out {{
     type nat hook postrouting priority srcnat;
     {"; ".join(between_sites + outward)}
+  }}
+  chain downloads_only {{
+    type filter hook forward priority filter;
+    iifname != "{bridge_name(plan.name)}" accept
+    oifname {{ "{bridge_name(plan.name)}", "{router_name(plan.name)}" }} accept
+    tcp dport {{ 53, 80, 443 }} accept
+    udp dport {{ 53, 123 }} accept
+    meta l4proto != icmp ct state new counter reject with icmp type admin-prohibited
   }}
 }}
 """

@@ -25,6 +25,7 @@ from holdfast.model.parts import Directory, put_values
 from holdfast.runner import agent, sealing
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet, each_host
+from holdfast.runner.lab_state import HOST_KEYS, LAYOUT, has_changed_real_servers, has_lab
 from holdfast.runner.onhost.archives import extract_here
 from holdfast.runner.releases import ROLLBACK, Releases, packed
 from holdfast.runner.runs import DETAIL_FILES, SUMMARY_FILES, operator
@@ -33,12 +34,10 @@ from holdfast.runner.vault import private_folder
 from holdfast.wire.base import Wire, WireError, once
 
 KEY_VARIABLE = "HOLDFAST_RECOVERY_KEY"
-LAYOUT = "layout.json"
 # The last layout of servers that are all gone. It tells which site numbers have off-site folders.
 FORMER_LAYOUT = "former-layout.json"
 # So many of the last runs come along with their plans and journals.
 RUNS = 200
-HOST_KEYS = "known_hosts.json"
 _TOP = (VAULT, HOST_KEYS, "ca.crt", LAYOUT, FORMER_LAYOUT, STAMP)
 # All servers are new ones after a fire: the host keys of those before would keep everybody out.
 _OF_LOST_SERVERS = (HOST_KEYS, LAYOUT)
@@ -281,6 +280,7 @@ async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[
     current = _newest(copies)
     if read_stamp(folder).number > current.stamp.number:
         raise RunError(f"{folder} is newer than the state of {current.stamp.at} that is kept: nothing was changed")
+    _refuse_other_origin(current, folder)
     releases, warnings = Releases(folder), list(_doubts(copies, current.stamp))
     for digest, fetch in sorted(_lacking(copies, current, key, releases).items()):
         if archive := await fetch():
@@ -296,6 +296,16 @@ async def _open(copies: Sequence[_Copy], key: str, folder: Path, without: tuple[
         files = (each for each in fresh.rglob("*") if each.is_file() and each.name not in (MANIFEST, *without))
         _move(sorted(files, key=lambda each: each.name == STAMP), fresh, folder)
     return Joined(current.stamp, tuple(warnings))
+
+
+def _refuse_other_origin(current: Current, folder: Path) -> None:
+    """Raise RunError if the state of real servers would enter a lab's folder, or a lab's state would replace it."""
+    with _unpacked(current.archive, folder) as fresh:
+        is_real = has_changed_real_servers(fresh)
+    if is_real and has_lab(folder):
+        raise RunError(f"that is the state of real servers, and {folder} belongs to a lab: join in another folder")
+    if not is_real and has_changed_real_servers(folder):
+        raise RunError(f"that is the state of a lab, and {folder} belongs to real servers: nothing was changed")
 
 
 def _lacking(

@@ -29,12 +29,13 @@ from holdfast.runner.context import RunContext
 from holdfast.runner.errors import RunError, UnreachableError
 from holdfast.runner.fleet import Fleet, list_backups, look, observe, unlisted
 from holdfast.runner.key_pairs import with_keys
+from holdfast.runner.lab_state import HOST_KEYS, LAYOUT
 from holdfast.runner.lock import LockedError, locked
 from holdfast.runner.mail import stranded
 from holdfast.runner.plan import HostState, Plan, make_plan
 from holdfast.runner.remote_tasks import follow
 from holdfast.runner.site_switch import stands_by
-from holdfast.runner.state import FORMER_LAYOUT, HOST_KEYS, LAYOUT
+from holdfast.runner.state import FORMER_LAYOUT
 from holdfast.wire.base import Wire, WireError
 from holdfast.wire.known_keys import KnownKeys
 

@@ -1,0 +1,79 @@
+"""A state folder (``.holdfast``) belongs either to a lab or to real servers, and never passes from one to the other.
+
+It is a lab's while it holds the lab's SSH key. Its history says where the state came from: every run records whether
+its hosts were lab machines, and runs are part of the sealed state that ``join`` fetches.
+"""
+
+from pathlib import Path
+
+from holdfast.host import files
+from holdfast.model.errors import UsageError
+from holdfast.runner.runs import read_json
+from holdfast.runner.vault import LAB_KEY_FILE, private_folder
+
+HOST_KEYS, LAYOUT = "known_hosts.json", "layout.json"
+FORMER_LAB = "former-lab"
+USE_A_COPY = "a lab needs a folder of its own: holdfast lab copy FOLDER"
+# These record a run even if no server was ever set up.
+_OBSERVING_VERBS = ("audit", "drill", "load", "prove")
+# Reports and public vulnerability lists hold no secret, and nothing is deployed from them.
+_OUTLIVES_LAB = ("runs", "lists", FORMER_LAB)
+
+
+def has_lab(folder: Path) -> bool:
+    """Return whether a lab was started with a state folder, and not removed since."""
+    return (folder / LAB_KEY_FILE).exists()
+
+
+def has_changed_real_servers(folder: Path) -> bool:
+    """Return whether the history in a state folder has a change of hosts that were not lab machines."""
+    runs = filter(None, map(read_json, folder.glob("runs/*/run.json")))
+    return any(not run.get("lab") and run.get("verb") not in _OBSERVING_VERBS for run in runs)
+
+
+def knows_real_servers(folder: Path) -> bool:
+    """Return whether a state folder has host keys, a layout or a history of real servers."""
+    knows_hosts = (folder / HOST_KEYS).exists() or (folder / LAYOUT).exists()
+    return (knows_hosts and not has_lab(folder)) or has_changed_real_servers(folder)
+
+
+def is_left_by_lab(folder: Path) -> bool:
+    """Return whether a state folder still has the secrets of a removed lab, as after version 1.0.0's ``lab down``."""
+    if has_lab(folder) or (folder / LAYOUT).exists() or not (folder / "ca.crt").exists():
+        return False
+    return any(folder.glob("runs/*/run.json")) and not has_changed_real_servers(folder)
+
+
+def refuse_real_state(folder: Path) -> None:
+    """Raise UsageError if a lab would use the state of real servers."""
+    if knows_real_servers(folder):
+        first = "run holdfast lab down, which keeps that state; " if has_lab(folder) else ""
+        raise UsageError(f"{folder} holds the state of real servers: {first}{USE_A_COPY}")
+
+
+def refuse_lab_state(folder: Path) -> None:
+    """Raise UsageError if real servers would get the secrets and releases of a lab."""
+    if is_left_by_lab(folder):
+        raise UsageError(f"{folder} still holds the secrets of a former lab: holdfast lab down sets them aside")
+
+
+def retire_lab_state(folder: Path) -> bool:
+    """Move the state of a removed lab into `FORMER_LAB`, and return whether there was any.
+
+    The state of real servers stays, also where version 1.0.0 has started a lab on top of it.
+    """
+    key = folder / LAB_KEY_FILE
+    if not has_lab(folder) and not is_left_by_lab(folder):
+        return False
+    # Host keys that were learned after the lab had gone are those of real servers.
+    staying = (*_OUTLIVES_LAB, key.parent.name, *(() if has_lab(folder) else (HOST_KEYS,)))
+    is_real = has_changed_real_servers(folder)
+    entries = [] if is_real else [path for path in folder.resolve().iterdir() if path.name not in staying]
+    # The files that mark the state as a lab's go last, so that an interrupted command can be repeated.
+    for path in sorted(entries, key=lambda path: path.name == "ca.crt"):
+        target = path.parent / FORMER_LAB / path.name
+        private_folder(target.parent)
+        files.remove(target)
+        files.move(path, target)
+    files.remove(key.parent.resolve() / key.name)
+    return bool(entries)

@@ -1,0 +1,70 @@
+"""A host keeps its firewall, confines what answers other hosts, and in a lab reaches no service outside."""
+
+import time
+
+import pytest
+
+from holdfast.components.firewall.readings import RELOADED
+from holdfast.host.waiting import holds_within
+from holdfast.lab.computer import run
+from holdfast.lab.plan import table_name
+from holdfast.model.programs import LIBRARY
+from lab.cluster import LabCluster
+from lab.measurements import Measured
+
+pytestmark = pytest.mark.lab
+
+REPAIRED_WITHIN_S = 5.0
+DAMAGE = (
+    "flush ruleset",
+    "flush table inet holdfast",
+    "flush chain inet holdfast_outgoing of-app",
+    "flush set inet holdfast_outgoing closed",
+    "chain inet holdfast input { policy accept; }",
+)
+ASK_PEERS = """
+from patch_tool import __main__, queries
+health = queries.health(__main__._facts())
+print(*health.silent, *sorted(member.host for member in health.members if member.component == "postgres"))
+"""
+
+
+def rules_of(cluster: LabCluster, host: str) -> list[str]:
+    return sorted(cluster.inside(host, "nft", "--stateless", "--terse", "list", "ruleset").splitlines())
+
+
+def test_a_flushed_firewall_is_reloaded_and_reported(cluster: LabCluster, measured: Measured) -> None:
+    status = cluster.status()
+    assert not any("FIREWALL_RELOADED" in member["warnings"] for member in status["members"])
+    host = min(set(cluster.hosts) - {cluster.leader("postgres", seen=status), status["vip_holder"]})
+    before = rules_of(cluster, host)
+
+    def is_repaired() -> bool:
+        return bool(cluster.inside(host, "ls", RELOADED, check=False)) and rules_of(cluster, host) == before
+
+    try:
+        for command in DAMAGE:
+            cluster.inside(host, "rm", "-f", RELOADED)
+            started_s = time.monotonic()
+            cluster.inside(host, "nft", command)
+            assert holds_within(is_repaired, REPAIRED_WITHIN_S, 0.05), command
+            measured(f"reloaded after {command} (s)", time.monotonic() - started_s)
+        members = cluster.healthy()["members"]
+        assert [member["host"] for member in members if "FIREWALL_RELOADED" in member["warnings"]] == [host]
+    finally:
+        cluster.inside(host, "rm", "-f", RELOADED)
+
+
+def test_hosts_tell_each_other_their_health_from_a_sandbox(cluster: LabCluster) -> None:
+    assert cluster.inside("a", "env", "-C", LIBRARY, "python3", "-Bc", ASK_PEERS).split() == cluster.hosts
+
+
+def test_machines_reach_no_mail_server_storage_or_database_outside(cluster: LabCluster) -> None:
+    def count_rejected() -> int:
+        chain = run(["nft", "list", "chain", "ip", table_name(cluster.lab.plan.name), "downloads_only"])
+        return int(chain.partition("counter packets ")[2].split()[0])
+
+    for port in (22, 587, 5432):
+        before = count_rejected()
+        cluster.inside("a", "curl", "--max-time", "1", f"198.51.100.77:{port}", check=False)
+        assert count_rejected() > before
