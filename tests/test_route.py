@@ -90,9 +90,12 @@ def test_nothing_leads_from_a_lab_to_a_real_server(tmp_path: Path, heading: str)
         (tmp_path / ".holdfast/ssh").mkdir(parents=True)
         (tmp_path / ".holdfast/ssh/id_ed25519").touch()
     host = f"public: 198.18.0.2, ssh: db1, host_key: '{PIN}'"
-    where = address(tmp_path, host, "jump: bastion", "HostName 198.18.0.9\nProxyJump other\n", heading)
+    where = address(
+        tmp_path, host, "jump: bastion, key: /production", "HostName 198.18.0.9\nProxyJump other\n", heading
+    )
     assert (route_to(where), where.host_key) == (Route("10.0.0.2", 22, "root"), "")
     assert ssh.ssh_command(where, ()).startswith("ssh -t -F none ")
+    assert where.key == tmp_path / ".holdfast/ssh/id_ed25519"
 
 
 @pytest.mark.parametrize(
@@ -107,11 +110,15 @@ def test_the_line_for_a_person_goes_the_same_way(tmp_path: Path, host: str, logi
 
 
 async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> Address:
-    """Log in to a server that takes its port for 22, as one behind a router does."""
+    """Log in to a server that takes its port for 22, as one behind a router does.
+
+    Commands fail there if their session brings anything of the operator's.
+    """
 
     def answer(process: asyncssh.SSHServerProcess[str]) -> None:
         process.stdout.write("203.0.113.1 40000 10.0.0.2 22\n")
-        process.exit(0)
+        channel = process.channel
+        process.exit(bool(process.env or process.term_type or channel.get_x11_display() or channel.get_agent_path()))
 
     KEY.write_private_key(folder / "own")
     (folder / "relay.py").write_text(RELAY)
@@ -121,6 +128,8 @@ async def log_in(folder: Path, config: str, host: str = "", login: str = "") -> 
         server_host_keys=[RSA, KEY],
         authorized_client_keys=asyncssh.import_authorized_keys(KEY.export_public_key().decode()),
         process_factory=answer,
+        x11_forwarding=True,
+        x11_auth_path=str(folder / "xauthority"),
     ) as server:
         alias = f"Host db1\n HostName 127.0.0.1\n Port {server.get_port()}\n IdentityFile ~/own\n {config}\n"
         where = address(folder, f"ssh: db1, {host}", login, alias)
@@ -178,3 +187,14 @@ def test_an_rsa_key_that_was_seen_before_is_still_good(tmp_path: Path) -> None:
 def test_a_way_that_fails_says_why(tmp_path: Path, config: str, login: str, why: str) -> None:
     with pytest.raises(WireError, match=why):
         asyncio.run(log_in(tmp_path, config, "", login))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "config", ["ForwardX11Trusted yes", "ForwardAgent yes", "SendEnv HOLDFAST_*", "SetEnv A=b", "RequestTTY force"]
+)
+def test_a_server_gets_nothing_of_the_operator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: str) -> None:
+    monkeypatch.setenv("DISPLAY", "127.0.0.1:99")
+    monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "agent"))
+    monkeypatch.setenv("HOLDFAST_RECOVERY_KEY", "secret")
+    asyncio.run(log_in(tmp_path, config))

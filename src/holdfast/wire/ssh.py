@@ -289,7 +289,12 @@ async def _open(where: Address, route: Route, line: socket.socket) -> asyncssh.S
         # Of ~/.ssh/config only the keys count here: the way is made, and the sessions are no person's.
         tunnel=None,
         request_pty=False,
+        # A server gets nothing of the operator's: no agent, display, variables or Kerberos ticket.
         agent_forwarding=False,
+        x11_forwarding=False,
+        env=None,
+        send_env=None,
+        gss_host=None,
         known_hosts=([], [], []),
         server_host_key_algs=_kinds_of_key(where),
         client_factory=lambda: _Client(where),
