@@ -170,7 +170,9 @@ def test_a_process_that_becomes_another_program_keeps_its_arguments() -> None:
     assert processes.arguments(restless.pid) == [b""]
 
 
-def test_a_machine_is_recognised_by_its_directory() -> None:
+def test_a_machine_is_recognised_by_its_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Only root may look into the real folder.
+    monkeypatch.setattr(processes, "LABS", tmp_path)
     argv = [argument.encode() for argument in machine.nspawn_argv("shop", "a")]
     assert processes.host_of(argv, "shop") == "a"
     assert processes.host_of(argv, "shop-two") is None

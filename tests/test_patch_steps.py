@@ -55,6 +55,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     for module, name, value in (
         *((module, "CLAIM", tmp_path / "claim") for module in (patch_steps, queries)),
         (state, "STATE", tmp_path),
+        (apt, "KEPT", tmp_path / "former"),
         (state, "LOG", tmp_path / "log"),
         (files, "SYSTEM", ()),
         (commands, "run", made.run),
