@@ -153,6 +153,7 @@ table ip {table} {{
     iifname != "{bridge_name(plan.name)}" accept
     oifname {{ "{bridge_name(plan.name)}", "{router_name(plan.name)}" }} accept
     tcp dport {{ 53, 80, 443 }} accept
+    tcp dport {{ 3128, 3142, 5000, 8080 }} accept comment "proxies and registries"
     udp dport {{ 53, 123 }} accept
     meta l4proto != icmp ct state new counter reject with icmp type admin-prohibited
   }}
