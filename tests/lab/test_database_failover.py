@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from holdfast.components.galera.names import STATUS_UNIT, tool
+from holdfast.host.waiting import wait_until
 from lab.cluster import LabCluster
 from lab.edges import seconds_until
 from lab.engines import GALERA, POSTGRES, Database, Engine, machines_for, only
@@ -282,6 +283,22 @@ def test_a_switchover_fails_no_request(database: Database, measured: Measured) -
     assert switchover.returncode == 0
     assert len(set(servers)) == 2
     measured("requests, none failed", len(servers))
+
+
+@only("galera", reason="only Galera waits for a missing member until a person gives it up")
+def test_forcing_takes_a_member_that_runs_without_a_quorum(database: Database) -> None:
+    cluster = database.cluster
+    history = database.sql(HISTORY, "a")
+    cluster.lab.power_off("b", "c")
+    wait_until(
+        "a to lose its quorum", lambda: "would be lost" in cluster.inside("a", *tool("force"), check=False), 30
+    )
+    cluster.inside("a", *tool("force", "b", "c"))
+    newest = database.mark(cluster.leader("galera", STARTED_S))
+    assert database.sql(HISTORY, "a") != history
+    cluster.power("on", "b", "c")
+    cluster.ready()
+    assert database.marks() == {newest}
 
 
 @only("galera", reason="only Galera waits for a missing member until a person gives it up")

@@ -8,10 +8,15 @@ import time
 from datetime import UTC, datetime
 
 from holdfast.host import records
+from holdfast.host.waiting import holds_within
 
-from .decision import READY, valid
+from .decision import READY, RUNS, valid
 from .facts import FORCED, Facts, Forced, Seen, read_facts
-from .peers import states
+from .guard import kill_server, server_pid
+from .peers import state_of, states
+from .state import NO_QUORUM, MemberState
+
+RESTART_TIMEOUT_S = 600.0
 
 
 def main(facts: Facts, gone: list[str]) -> None:
@@ -20,16 +25,24 @@ def main(facts: Facts, gone: list[str]) -> None:
     missing = [name for name in facts.members if name not in found]
     for name, state in found.items():
         print(f"{name} {state.phase}: position {state.position if state.cluster else 'unknown'}")
-    if facts.own not in found or found[facts.own].phase != READY:
+    own = found.get(facts.own, MemberState())
+    if own.phase != READY and own.why != NO_QUORUM:
         sys.exit("this member does not wait for others: there is nothing to force")
     if not missing:
         sys.exit("every member answers: there is nothing to force")
+    if running := [name for name, state in found.items() if state.phase == RUNS]:
+        sys.exit(f"{', '.join(running)} runs the cluster: there is nothing to force")
     last = records.read_or(Seen, facts.seen, Seen()).last
     answers = valid({name: state.answer for name, state in found.items()})
     for name in missing:
         print(cost(name, last, others_have_data=not all(each.is_empty for each in answers.values())))
     if sorted(gone) != sorted(missing):
         sys.exit(f"nothing was done. To give up what they alone have, name them: force {' '.join(missing)}")
+    if own.phase != READY:
+        # Not by pc.bootstrap, which would keep the cluster's UUID. Others without a quorum follow by themselves.
+        kill_server(server_pid(), NO_QUORUM)
+        if not holds_within(lambda: state_of(facts, facts.own).phase == READY, RESTART_TIMEOUT_S, 0.5):
+            sys.exit("the server is still recovering its data: run this again when it waits for the others")
     records.write(FORCED, Forced(frozenset(missing)))
     time.sleep(2)
     print("the remaining member with the newest data bootstraps the cluster.")

@@ -14,6 +14,8 @@ from .decision import NO_CLUSTER, Answer, LastView
 PREPARED, RESTORED, DONE = "prepared", "restored", "done"
 # What a member tells in place of a phase when it cannot read its journal.
 DAMAGED = "damaged"
+# Why a member is busy whose server runs outside a primary component.
+NO_QUORUM = "runs without a quorum"
 # What a restore is called that gives a cluster its first data (`seed.py`).
 SEED = "seed"
 

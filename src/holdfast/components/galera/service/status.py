@@ -30,7 +30,7 @@ from .peers import states
 from .restore_journal import ARCHIVED, ended_here, last_restore
 from .roles import WRITER, ServerStatus, is_left_out, role_of, server_status, should_claim, sound_replicas
 from .session import MISSING, NotRunning, Session, SqlError, change_writer, quoted
-from .state import DAMAGED, MemberState, Restore, sparse
+from .state import DAMAGED, NO_QUORUM, MemberState, Restore, sparse
 from .survey import Survey
 
 REQUEST_TIMEOUT_S = 5.0
@@ -243,7 +243,7 @@ class Member:
         return MemberState(
             phase=RUNS if server.primary else BUSY,
             role=self.role(),
-            why="" if server.primary else "runs without a quorum",
+            why="" if server.primary else NO_QUORUM,
             cluster=server.cluster,
             position=server.position,
             ended=ended,
