@@ -50,6 +50,7 @@ nav:
       - Servers:
           - Your own servers: how-to/real-servers.md
           - Start with one server: how-to/one-server.md
+          - Continue from one surviving server: how-to/survivor.md
           - SSH from outside: how-to/outside.md
           - Preflight: how-to/preflight.md
           - WireGuard: how-to/wireguard.md

@@ -23,6 +23,7 @@ from holdfast.cli.common import (
     without_standby,
 )
 from holdfast.cli.restore_releases import KEEP, release_steps
+from holdfast.cli.survivor import continue_from
 from holdfast.cli.terminal import YesOption, say, show
 from holdfast.design.design import Design
 from holdfast.model.backup import Backups
@@ -48,6 +49,21 @@ from holdfast.runner.operation import (
 from holdfast.views.changes import step_lines
 from holdfast.wire.ssh import ssh_command
 
+KeepReleaseOption = Annotated[
+    bool,
+    typer.Option(
+        KEEP,
+        help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
+    ),
+]
+MissingOption = Annotated[
+    bool,
+    typer.Option("--missing", help="Restore only missing files; overwrite nothing."),
+]
+SurvivorOption = Annotated[
+    str, typer.Option("--survivor", help="Give up all other hosts, and continue with the data of this one.")
+]
+
 
 def restore(
     to: Annotated[
@@ -72,20 +88,12 @@ def restore(
     layer: Annotated[
         str, typer.Option("--layer", help="The layer to restore; for an application, its files.")
     ] = "database",
-    missing: Annotated[
-        bool,
-        typer.Option("--missing", help="Restore only missing files; overwrite nothing."),
-    ] = False,
-    keep_release: Annotated[
-        bool,
-        typer.Option(
-            KEEP,
-            help="Keep the current release and rerun its before_release, instead of restoring the matching release.",
-        ),
-    ] = False,
+    missing: MissingOption = False,
+    keep_release: KeepReleaseOption = False,
     without_undo: Annotated[
         bool, typer.Option("--without-undo", help="Restore although the backups lack some of the present data.")
     ] = False,
+    survivor: SurvivorOption = "",
     source: FromOption = "",
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
@@ -97,6 +105,11 @@ def restore(
     It first shows what is lost: all writes after the recovery target. The backups keep them; --undo restores them.
     With --table or --database, only that is restored, and nothing else changes.
     """
+    if survivor:
+        if any((to, before_drop, latest, undo, beside, table, database, missing, source, layer != "database")):
+            raise UsageError("--survivor continues with all that this host has: it takes no target and no layer")
+        continue_from(survivor, file, timeout_s, yes)
+        return
     wanted, words = _wanted(to, before_drop, latest, undo, datetime.now().astimezone())
     if beside and (table or database):
         raise UsageError("--beside makes a copy of everything: leave out --table and --database")

@@ -26,7 +26,8 @@ class Layout:
     It does so from the moment that its addition begins.
     ``removed_site``: one that is gone, while an unfinished apply has not yet made the other one an ordinary cluster.
     ``outdated``: hosts that were left out of a change of hosts, and of every apply since.
-    ``last_folder``: the highest number of a standby that has had a folder off-site, even if it is removed.
+    ``last_folder``: the highest number of a standby or survivor that has had a folder off-site, even a removed one.
+    ``survivor``: the only host that is left, while its members are being detached from the others.
     """
 
     hosts: tuple[Host, ...]
@@ -44,6 +45,7 @@ class Layout:
     outdated: tuple[str, ...] = ()
     standby_number: int = 0
     last_folder: int = 0
+    survivor: str = ""
 
     @property
     def sites(self) -> set[str]:
@@ -107,6 +109,7 @@ def saved_layout(data: Mapping[str, Any]) -> Layout:
     placed = (places("layers"), places("members"), places("copies"), places("archives"))
     transfers = tuple(Transfer(**each) for each in data.get("transfers", ()))
     layout = Layout(hosts, *placed, unsettled, data.get("wireguard", False), transfers)
+    layout = replace(layout, survivor=data.get("survivor", ""))
     if "standby" not in data:
         # Earlier versions mixed up the archives of two sites.
         return replace(layout, archives={}) if layout.sites else layout

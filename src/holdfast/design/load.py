@@ -31,6 +31,7 @@ from holdfast.model.recipe import Recipe
 from holdfast.model.rotation import PHASE, Phase
 from holdfast.model.spec import Finding, Problem, Source, Spec
 from holdfast.model.staging import stagings_in
+from holdfast.model.survivor import lost_hosts_in
 
 # The registry when there are none.
 Components = Mapping[str, Component] | None
@@ -66,8 +67,7 @@ def load(path: Path, components: Components = None) -> Spec:
     spec = parse(text, str(path), _reader(path), components)
     sources = MappingProxyType(dict(_releases(path, text, spec, components)))
     spec = _with_vault(replace(spec, sources=sources), path.parent / ".holdfast")
-    wrong = [each for each in _named_files(path, spec, components) if isinstance(each, Problem)]
-    if wrong:
+    if wrong := [each for each in _named_files(path, spec, components) if isinstance(each, Problem)]:
         raise SpecError(located(text, str(path), wrong))
     return spec
 
@@ -285,7 +285,7 @@ def _with_vault(spec: Spec, folder: Path) -> Spec:
     except (OSError, ValueError):
         # Whoever needs the vault itself says what is wrong with it.
         names = {}
-    spec = replace(spec, stagings=stagings_in(names, spec.layers))
+    spec = replace(spec, stagings=stagings_in(names, spec.layers), lost=lost_hosts_in(names))
     found: dict[str, tuple[str, ...]] = {}
     for name in sorted(names):
         kind, _, rest = name.partition("/")

@@ -23,6 +23,7 @@ from holdfast.model.recipe import Recipe
 from holdfast.model.restore import Prepared, RecoveryTarget, Search
 from holdfast.model.site_state import Term
 from holdfast.model.spec import Finding, Host, Layer, Options, Problem, Spec
+from holdfast.model.survivor import Survival
 from holdfast.model.task import Task
 from holdfast.model.tree import Tree
 
@@ -39,6 +40,7 @@ class Rules:
     - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
       their texts, by option. Nothing of them is in the design.
     - ``not_in_lab``: options that `holdfast lab copy` leaves out: they reach the outside, or fit real servers only.
+    - ``not_alone``: options that `holdfast restore --survivor` removes: they need several hosts.
     - ``guarantees``: of a database; `components/databases.py` derives rules from them.
     """
 
@@ -51,6 +53,7 @@ class Rules:
     )
     not_in_lab: tuple[str, ...] = ()
     notes: Callable[[Spec, Layer], Iterable[Note]] = lambda _spec, _layer: ()
+    not_alone: tuple[str, ...] = ()
     guarantees: Callable[[Spec, Layer], Guarantees] | None = None
 
 
@@ -96,6 +99,7 @@ class Membership:
     - ``rebuild``: the command by which a member that does not lead quarantines its data and copies it from the
       others. It may end before the copy does, if the member does not read as healthy until then. It may be repeated.
       It is empty for a member that only votes.
+    - ``survive``: how the only member that is left continues, unless a new configuration is enough for that.
     - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
     - ``forget_sites``: the command that removes what a second site has left in its data; it may be repeated.
     """
@@ -108,6 +112,7 @@ class Membership:
     expel: HostCommand | None = None
     forget: HostCommand | None = None
     rebuild: Callable[[Context], tuple[str, ...]] | None = None
+    survive: Callable[[Context], Survival] | None = None
     leaves_first: bool = False
     forget_sites: Callable[[Context], tuple[str, ...]] = lambda _context: ()
 

@@ -17,6 +17,7 @@ from holdfast.model.mail import MailMode, MailService
 from holdfast.model.rotation import Phase
 from holdfast.model.ssh import Ssh
 from holdfast.model.staging import Staging
+from holdfast.model.survivor import LostHost
 
 # What an application names that wants no cache.
 NO_CACHE = "none"
@@ -284,6 +285,7 @@ class Spec:
     given: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     imported: tuple[str, ...] = ()
     stagings: Mapping[str, Staging] = field(default_factory=dict)
+    lost: tuple[LostHost, ...] = ()
     rotation: Phase = Phase.NONE
     sites: tuple[Site, ...] = ()
     site_promises: SitePromises = SitePromises()

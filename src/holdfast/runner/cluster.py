@@ -47,7 +47,7 @@ from holdfast.runner.releases import Releases, Tree
 from holdfast.runner.root_causes import with_root_causes
 from holdfast.runner.runs import Run, recorded
 from holdfast.runner.site_transition import transition_to
-from holdfast.runner.transition import Reach, Transition, forget_layout, read_layout, refuse_tunnel_switch
+from holdfast.runner.transition import Reach, Transition, forget_layout, refuse_layout
 from holdfast.runner.vault import Vault
 from holdfast.runner.version import refuse_newer
 
@@ -85,7 +85,7 @@ class Cluster:
 
         Raises UnreachableError when no host answers, RunError for one that another vault has set up.
         """
-        self._refuse_tunnel_switch()
+        refuse_layout(self.vault.path.parent, self.design)
         async with self.connected() as fleet:
             return await self._plan_on(fleet)
 
@@ -230,12 +230,12 @@ class Cluster:
         Raises StaleError when the servers changed since a plan was made, LockedError when somebody else
         is at work, RunError for what failed on a machine.
         """
-        self._refuse_tunnel_switch()
+        refuse_layout(self.vault.path.parent, self.design)
         for step in operation.steps:
             if isinstance(step, Plan):
                 refuse_takeovers(step, take_over)
         with recorded(self.file, operation.command, self.design.digest) as run:
-            async with self._context(run, operation.command) as ctx:
+            async with self.operating(run, operation.command) as ctx:
                 for step in operation.steps:
                     match step:
                         case Plan():
@@ -255,12 +255,12 @@ class Cluster:
                     Releases.beside(self.file).settle()
                 # The history that the servers keep has this run with its end.
                 run.end("done")
-                await self._keep_state(ctx, operation.command, interim=False)
+                await self.keep_state(ctx, operation.command, interim=False)
 
     async def remove(self) -> None:
         """Take the cluster off its servers; the data stays. Raises LockedError, RunError."""
         with recorded(self.file, "remove", self.design.digest) as run:
-            async with self._context(run, "remove") as ctx:
+            async with self.operating(run, "remove") as ctx:
                 await removal.remove_cluster(ctx)
         forget_layout(self.vault.path.parent)
 
@@ -277,8 +277,8 @@ class Cluster:
         # Packing a large release takes longer than servers keep the lock of somebody who is silent.
         await asyncio.to_thread(begin)
         # Before the servers get new secrets: should this computer be lost meanwhile, nobody else would have them.
-        await self._keep_state(ctx, command)
-        keep = partial(self._keep_state, command=command)
+        await self.keep_state(ctx, command)
+        keep = partial(self.keep_state, command=command)
         await self._transition().carry_out(ctx, plan, command, self._values, keep)
         self.vault.remember(await public_keys(self.design, ctx.fleet, self.vault.public_keys))
         if not self.vault.is_apart:
@@ -289,10 +289,10 @@ class Cluster:
         rest = await self._plan_on(ctx.fleet)
         if self.vault.is_apart:
             ctx.say("every server has its new certificates: from now on each is valid for one purpose only")
-            await self._keep_state(ctx, command)
+            await self.keep_state(ctx, command)
             await converge.apply(replace(ctx, values=self._values()), rest)
 
-    async def _keep_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
+    async def keep_state(self, ctx: RunContext, command: str, interim: bool = True) -> None:
         """Save the vault, and bring the copies of the state up to date that the servers keep."""
         key = self.vault.recovery_key
         self.vault.save()
@@ -301,7 +301,9 @@ class Cluster:
             ctx.say(f"{host} still has an older copy of the cluster's state: {why}")
 
     @asynccontextmanager
-    async def _context(self, run: Run, command: str) -> AsyncIterator[RunContext]:
+    async def operating(self, run: Run, command: str) -> AsyncIterator[RunContext]:
+        """Yield the context of a run, under the lock. Raises LockedError, UnreachableError, RunError."""
+
         def tell(event: Event) -> None:
             run.note(event)
             self.tell(event)
@@ -326,7 +328,7 @@ class Cluster:
                 if stamps:
                     # Colleagues must find failures in the history, too.
                     run.end(f"failed: {error}")
-                    await self._keep_state(ctx, command)
+                    await self.keep_state(ctx, command)
                 raise
 
     @asynccontextmanager
@@ -364,10 +366,6 @@ class Cluster:
         plan = replace(plan, moves=moves, notes=(*plan.notes, *await left_behind(plan, fleet)))
         restarted = frozenset(change.member for change in plan.changes if change.effect is Effect.RESTART)
         return with_roles(plan, self.design, await roles_of(self.design, fleet, restarted)) if restarted else plan
-
-    def _refuse_tunnel_switch(self) -> None:
-        # Before any server is asked: with the wrong addresses, they would only seem not to answer.
-        refuse_tunnel_switch(read_layout(self.vault.path.parent), self.design)
 
     def _transition(self) -> Transition:
         reach = self.reach or (lambda host: self.connect(host.name))

@@ -72,6 +72,14 @@ def forget_layout(folder: Path) -> None:
         files.move(layout, layout.with_name(FORMER_LAYOUT))
 
 
+def refuse_layout(folder: Path, design: Design) -> None:
+    """Raise RunError if no apply leads from a folder's layout to a design. Servers would only seem not to answer."""
+    now = read_layout(folder)
+    refuse_tunnel_switch(now, design)
+    if now and now.survivor:
+        raise RunError(f"holdfast restore --survivor {now.survivor} was interrupted: run it again first")
+
+
 def refuse_tunnel_switch(now: Layout | None, design: Design) -> None:
     """Raise RunError for a design that has a tunnel when the running cluster has none, or the other way round."""
     if now and now.wireguard != design.spec.wireguard:

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from holdfast.design.design import Design
 from holdfast.design.errors import SourceError
 from holdfast.design.load import small_text
-from holdfast.host import files
+from holdfast.host import files, records
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import (
     GIVEN,
@@ -28,6 +28,7 @@ from holdfast.model.parts import (
 from holdfast.model.quoting import systemd_value
 from holdfast.model.rotation import PHASE, Phase, new, old
 from holdfast.model.staging import STAGED
+from holdfast.model.survivor import LOST_HOSTS, TOKENS, LostHost
 from holdfast.runner.authority import (
     Pair,
     can_renew,
@@ -183,7 +184,7 @@ class Vault:
     def unused(self, design: Design) -> tuple[str, ...]:
         """Return the names of the secrets that are left from layers which a design no longer has."""
         names = self._values.keys() - {each.name for each in design.secrets()}
-        others = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN)
+        others = ("pki/", "vault/", "rotation/", f"{PUBLIC}/", GIVEN, TOKENS)
         return tuple(sorted(name for name in names if not name.startswith(others)))
 
     @property
@@ -200,6 +201,16 @@ class Vault:
         self._values.pop(name, None)
         if text:
             self._values[name] = text
+
+    def can_lock_out(self, host: str) -> bool:
+        """Tell whether a host has a lock-out token. Version 1.0.0 made none."""
+        return f"{TOKENS}{host}" in self._saved
+
+    def give_up(self, host: str, address: str, now: float) -> None:
+        """Publish a host's lock-out token, if it still has one; see `LostHost`. ``now``: a Unix time."""
+        name = f"{TOKENS}{host}"
+        if tokens := tuple(self._values.pop(key) for key in (name, old(name), new(name)) if key in self._values):
+            self._values[f"{LOST_HOSTS}{now:.0f}/{host}"] = records.text(LostHost(host, address, tokens, round(now)))
 
     def note_import(self, layer: str) -> None:
         """Have the next apply open an application that was closed until its import."""

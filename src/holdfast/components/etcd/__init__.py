@@ -1,6 +1,6 @@
 """etcd: the small consistent store in which the database's leader lock lives."""
 
-from holdfast.components.etcd.build import build, data_folder, declare, expel
+from holdfast.components.etcd.build import build, data_folder, declare, expel, survive
 from holdfast.components.etcd.faults import faults
 from holdfast.components.etcd.probes import irreplaceable, probes, violations
 from holdfast.components.etcd.spec import check, outage, place, weaknesses
@@ -21,6 +21,7 @@ component = Component(
         data=lambda context: (data_folder(context),),
         disposable=lambda context: (data_folder(context),),
         replicated=True,
+        survive=survive,
         expel=expel,
     ),
     rules=Rules(check=check, weaknesses=weaknesses, outage=outage),

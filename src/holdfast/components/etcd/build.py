@@ -5,6 +5,7 @@ from holdfast.components.etcd.readings import QUOTA_BYTES
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.parts import Directory, Effect, File, Package, Part, Unit, systemd_drop_in, value
 from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.survivor import Survival
 from holdfast.model.templates import program, render
 from holdfast.model.terms import DcsTerms, LockTerms
 
@@ -106,3 +107,9 @@ def _drop_in(context: Context) -> str:
         client_url=_client_url(context.host),
         others=[_client_url(peer) for peer in context.peers if peer != context.host],
     )
+
+
+def survive(context: Context) -> Survival:
+    """Start an empty store, which has another cluster ID and no leases of lost hosts. Its clients fill it again."""
+    script = '[ ! -e "$0" ] || { rm -rf "$0.abandoned" && mv -T "$0" "$0.abandoned" && sync -f "$0.abandoned"; }'
+    return Survival((), ("sh", "-c", script, data_folder(context)))

@@ -1,6 +1,7 @@
 """A packet filter whose rules are derived, not written."""
 
 from holdfast.components.firewall.build import build
+from holdfast.components.firewall.lockout import declare
 from holdfast.components.firewall.probes import probes
 from holdfast.model.contract import Component, on_all_hosts
 
@@ -8,6 +9,7 @@ component = Component(
     name="firewall",
     purpose="blocks every connection that the design does not need",
     place=on_all_hosts,
+    declare=declare,
     build=build,
     probes=probes,
     system=True,

@@ -3,6 +3,7 @@
 import re
 from zlib import crc32
 
+from holdfast.components.firewall.lockout import lockout_parts
 from holdfast.components.firewall.readings import RELOADED
 from holdfast.model.component import FIREWALL_TABLES, TUNNEL, Context, Flow
 from holdfast.model.parts import Effect, File, Package, Part, Step, Unit, User, running_unit
@@ -48,6 +49,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # The unit stays "active" when somebody flushes all tables or adds a rule: ask the kernel.
         Step("load the table", ("systemctl", "restart", UNIT), unless=(IN_FORCE,)),
         *_repair(),
+        *lockout_parts(context),
     )
 
 

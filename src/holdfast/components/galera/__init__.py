@@ -9,7 +9,7 @@ from holdfast.components.galera.guarantees import guarantees
 from holdfast.components.galera.migrations import migration_stall
 from holdfast.components.galera.names import DATA
 from holdfast.components.galera.probes import irreplaceable, probes, violations, watches
-from holdfast.components.galera.recovery import restore, search
+from holdfast.components.galera.recovery import restore, search, survive
 from holdfast.components.galera.sites import forget_sites
 from holdfast.components.galera.spec import GaleraOptions, check, outage, weaknesses
 from holdfast.components.galera.symptoms import SYMPTOMS
@@ -25,8 +25,12 @@ component = Component(
     declare=declare,
     build=build,
     probes=probes,
-    membership=Membership(data=lambda _context: (DATA,), replicated=True, rebuild=rebuild, forget_sites=forget_sites),
-    rules=database_rules(guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage)),
+    membership=Membership(
+        data=lambda _context: (DATA,), replicated=True, rebuild=rebuild, survive=survive, forget_sites=forget_sites
+    ),
+    rules=database_rules(
+        guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, not_alone=("arbitrator",))
+    ),
     leading=Leading(
         roles=("writer",),
         standby_roles=("replica",),

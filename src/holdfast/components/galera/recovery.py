@@ -13,6 +13,7 @@ from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than it has itself.
@@ -158,3 +159,8 @@ def _undo(one: Context, note: Mapping[str, Any]) -> Task:
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
+
+
+def survive(_context: Context) -> Survival:
+    """Return the commands of `service/survivor.py`."""
+    return Survival(tool("survivor", "assess"), tool("survivor", "detach"))

@@ -22,6 +22,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.spec import Host, Layer, Spec
+from holdfast.model.survivor import Survival
 from holdfast.model.templates import render
 from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
@@ -36,7 +37,7 @@ FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
-    *("handles", "comparison", "scrubbing", "glusterd", "status", "__main__"),
+    *("handles", "comparison", "scrubbing", "glusterd", "status", "survivor", "__main__"),
 )
 PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 # On the server's own disk.
@@ -200,3 +201,8 @@ def data(context: Context) -> tuple[str, ...]:
 def expel(_context: Context, host: Host) -> tuple[str, ...]:
     """Return the command that takes the brick of a host out of the volume."""
     return (PROGRAM, "expel", host.name)
+
+
+def survive(_context: Context) -> Survival:
+    """Return the commands of `service/survivor.py`."""
+    return Survival((PROGRAM, "survivor", "assess"), (PROGRAM, "survivor", "detach"))

@@ -51,7 +51,7 @@ MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
     *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
-    *("former_data", "import_account", "limits", "lineage", "pinned", "replay"),
+    *("former_data", "import_account", "limits", "lineage", "pinned", "replay", "survivor"),
 )
 SCRIPTS = ("check", "login", "rewind", "promoted")
 

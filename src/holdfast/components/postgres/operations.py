@@ -13,6 +13,7 @@ from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.survivor import Survival
 from holdfast.model.task import Pending, Task, leaves
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than this.
@@ -171,3 +172,9 @@ def _undo(context: Context, note: Mapping[str, Any]) -> Task:
         pending=pending,
         timeout_s=HOLD_TIMEOUT_S,
     )
+
+
+def survive(context: Context) -> Survival:
+    """Return the commands of `service/survivor.py`."""
+    program = own_names(context).program("survivor")
+    return Survival((*program, "assess"), (*program, "detach"))

@@ -31,6 +31,8 @@ OBSOLETE, SST_REFUSED = Path("/run/mysqld/obsolete"), Path("/run/mysqld/sst-refu
 CORRUPT = DATA / "holdfast.corrupt"
 HINTS = Path("/run/mysqld/hints")
 FORCED = Path("/run/mysqld/forced.json")
+# The UUID of a history that must not go on, because all other members were given up (`survivor.py`).
+ABANDONED = DATA / "abandoned-history"
 # When no member has data (`seed.py`): the member asks for them with the first file, and may start empty once the
 # second is there. Then the progress of the restore, and what the next apply says of it.
 SEED_WANTED, EMPTY = Path("/run/mysqld/seed"), Path("/run/mysqld/empty")

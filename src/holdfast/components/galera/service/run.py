@@ -21,6 +21,7 @@ from holdfast.host.waiting import FOREVER, polls
 from .datadir import CLEARED, check_space, clear, has_databases, list_contents
 from .decision import BUSY, NO_CLUSTER, READY, RESTORES, RUNS, Answer, Decision, decide, ended_by
 from .facts import (
+    ABANDONED,
     DATA,
     EMPTY,
     FORCED,
@@ -249,6 +250,7 @@ def wait_for_turn(facts: Facts, own: Answer) -> list[str]:
         return donors(found)
     # The person may have forced it on another host.
     forced = any(each.without for each in answers.values())
+    forced = forced or (ABANDONED.exists() and ABANDONED.read_text() == own.cluster)
     allow_bootstrap(new_uuid=forced)
     return [BOOTSTRAP, *([f"--wsrep-start-position={NO_CLUSTER}:-1"] if forced else [])]
 

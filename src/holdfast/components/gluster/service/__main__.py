@@ -6,6 +6,7 @@ gluster-tool stop [PID]             as its unit stops: serve no more files, unle
 gluster-tool volume [--is-made]     make the volume and set its options, on one server for all
 gluster-tool copy [--is-made]       create this server's brick; an empty one gets all files from the others
 gluster-tool expel HOST             take the brick of a host out of the volume
+gluster-tool survivor assess|detach say what the only brick that is left has; make it independent of the others
 gluster-tool reindex                after a brick was added: index all files that another brick lacks, for self-heal
 gluster-tool reindex --due          before a brick is added: note that this must follow
 gluster-tool upkeep UNIT            serve the brick again, finish a reindex, start a scrub or restore handles, if due
@@ -23,7 +24,7 @@ import sys
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from . import handles, scrubbing
+from . import handles, scrubbing, survivor
 from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
@@ -75,6 +76,10 @@ def main(*words: str) -> None:
                 sys.exit(not brick_is_made())
             case ("expel", host):
                 expel(host)
+            case ("survivor", "assess"):
+                survivor.assess()
+            case ("survivor", "detach"):
+                survivor.detach()
             case ("reindex",):
                 reindex()
             case ("reindex", "--due"):

@@ -3,6 +3,7 @@
 pgbackrest-tool restore DATA_DIRECTORY latest|immediate [--repo N] [--timeline N] [--database NAME]
 pgbackrest-tool restore DATA_DIRECTORY time|xid|lsn TARGET [--repo N] [--timeline N] [--database NAME]
 pgbackrest-tool has-backup DATA_DIRECTORY    yes or no; fails while nobody can know
+pgbackrest-tool archive-end DATA_DIRECTORY   the newest archived WAL segment, and how to fetch WAL, as JSON
 pgbackrest-tool timelines DATA_DIRECTORY --from FOLDER   those of which another site has archived WAL
 pgbackrest-tool prove             a restore test of each database that this host does not lead
 pgbackrest-tool prove-now         the same, within the limits of the weekly unit; prints the results
@@ -33,7 +34,7 @@ from .engine import FOLDER
 from .listing import list_repositories
 from .restore_test import UNIT, results, run_restore_tests
 from .restored_copy import databases, open_copy, partial_restore, print_dump
-from .restoring import is_backed_up, restore, stanza_of, timelines_in
+from .restoring import archive_end, is_backed_up, restore, stanza_of, timelines_in
 from .wal import refill
 
 # They start and stop units. All others run as the user of the databases and repositories.
@@ -57,8 +58,8 @@ def parse_arguments() -> argparse.Namespace:
     restoring.add_argument("--repo", type=int)
     restoring.add_argument("--timeline", type=int)
     restoring.add_argument("--database", default="", help="whose backup, when the folder is not its own")
-    verbs.add_parser("has-backup").add_argument("data")
-    verbs.add_parser("timelines").add_argument("data")
+    for name in ("has-backup", "archive-end", "timelines"):
+        verbs.add_parser(name).add_argument("data")
     opening, partial = verbs.add_parser("open"), verbs.add_parser("give", aliases=["dump"])
     for verb in (opening, partial):
         verb.add_argument("database")
@@ -87,6 +88,8 @@ def main() -> None:
         elif given.verb == "has-backup":
             other_folder = databases()[stanza_of(given.data)].other_folder
             print("yes" if is_backed_up(given.data, other_folder, require_all=given.require_all) else "no")
+        elif given.verb == "archive-end":
+            print(records.text(archive_end(given.data)))
         elif given.verb == "timelines":
             print(*timelines_in(given.data, given.folder))
         elif given.verb == "prove":

@@ -307,6 +307,14 @@ def unreadable(answered: Mapping[int, Info]) -> list[str]:
     ]
 
 
+def archive_end(data: str) -> dict[str, object]:
+    """Return the newest segment of the repositories that answer, their restore_command, and why others are silent."""
+    stanza = stanza_of(data)
+    answers, reasons = with_backups(stanza, DATABASES)
+    segment = max((newest_segment(stanza, number, answer, None) for number, answer in answers.items()), default="")
+    return {"segment": segment, "restore_command": restore_command(data, stanza, answers), "silent": reasons}
+
+
 def timelines_in(data: str, folder: str) -> list[int]:
     """Return the timelines of which another site's folder has WAL. Raises Failed when no storage tells."""
     stanza, path = stanza_of(data), settings_from(folder)

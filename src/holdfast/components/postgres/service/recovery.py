@@ -127,6 +127,12 @@ class Recovery:
         reached = "; ".join(REACHED.findall(log)) or "the end of the newest backup"
         return reached + (", where the archive has a gap" if gap else "")
 
+    def promote(self, timelines: tuple[str, ...]) -> None:
+        """Replay the first of some timelines that the data can follow, and begin a new one. Raises Failed."""
+        if not any(self._replay(recovery_target_timeline=timeline) for timeline in timelines):
+            raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
+        self._fetch_histories()
+
     def archive_wal(self) -> None:
         """Have a stopped primary archive the WAL that a crash or a recovery has left behind. Raises Failed."""
         if any((self.data / name).exists() for name in NO_PRIMARY) or not (self.data / "global/pg_control").exists():

@@ -1,0 +1,113 @@
+"""`holdfast restore --survivor`: continue from the only server that is left."""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from difflib import unified_diff
+from pathlib import Path
+
+from holdfast.cli.changes import perform, require_all_hosts
+from holdfast.cli.common import cluster_of, open_cluster
+from holdfast.cli.terminal import confirm, say, under_way
+from holdfast.design.design import make_design
+from holdfast.design.layout import Layout
+from holdfast.design.load import cluster_text
+from holdfast.design.parse import parse
+from holdfast.design.survivor_file import rewrite_for_survivor
+from holdfast.design.transfers import layer_of
+from holdfast.design.transition import Phase
+from holdfast.host import files
+from holdfast.model.errors import UsageError
+from holdfast.model.storage import folder_of
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.operation import Operation, backup_tasks
+from holdfast.runner.survivor import assess, command_for, departure_of, detach, give_up
+from holdfast.runner.transition import read_layout
+
+
+def continue_from(survivor: str, file: Path, timeout_s: float, yes: bool) -> None:
+    """Give up all other hosts, and leave a cluster of one server. A second run continues an interrupted one."""
+    cluster, command = open_cluster(file, timeout_s), command_for(survivor)
+    layout = _checked_layout(cluster, survivor)
+    if len(layout.hosts) > 1:
+        _decide(cluster, layout, survivor, yes)
+    with under_way(f"run holdfast {command} again to continue"):
+        cluster = open_cluster(file, timeout_s)
+        if len(layout.hosts) > 1:
+            asyncio.run(detach(cluster, layout))
+        say(f"planning the start of {survivor} as a cluster of one server")
+        plan = asyncio.run(cluster.plan())
+    require_all_hosts(plan, f"run holdfast {command} again to continue")
+    if len(layout.hosts) == 1:
+        confirm(f"{survivor} is the only host already. Apply {file} to it, and make backups?", yes)
+    perform(cluster, Operation(command, (plan,), time.monotonic()), yes=True)
+    say(f"{survivor} takes writes again")
+    if backups := backup_tasks(cluster.design, datetime.now(UTC), frozenset()):
+        perform(cluster, Operation(command, backups), yes=True)
+    say(f"done: {survivor} is a cluster of one server. To grow, add two empty servers to {file}, and apply")
+
+
+def _checked_layout(cluster: Cluster, survivor: str) -> Layout:
+    """Return the cluster's layout. Raises UsageError if it cannot continue from this host."""
+    spec, layout = cluster.design.spec, read_layout(cluster.vault.path.parent)
+    if not cluster.file.is_file():
+        raise UsageError("--survivor rewrites the cluster file, so it cannot read it from standard input")
+    if not layout:
+        raise UsageError("this folder does not know the cluster's hosts: holdfast join gets them from the survivor")
+    if spec.sites or layout.sites:
+        raise UsageError("with two sites, put the other one in charge: holdfast site switch SITE --lost SITE")
+    addresses = {host.name: host.address for host in layout.hosts}
+    known = [host.name for host in spec.hosts if addresses.get(host.name) == host.address]
+    if survivor not in known:
+        raise UsageError(f"--survivor {survivor}: no such host in the cluster; known: {', '.join(known)}")
+    if layout.survivor not in ("", survivor):
+        raise UsageError(f"{survivor} was given up: run holdfast {command_for(layout.survivor)} to continue")
+    if len(layout.hosts) == 1 and len(spec.hosts) > 1:
+        raise UsageError(f"{survivor} is the only host already: holdfast apply adds the others")
+    return layout
+
+
+def _decide(cluster: Cluster, layout: Layout, survivor: str, yes: bool) -> None:
+    """Say what may be lost and ask, unless an earlier run has; then record the decision and rewrite the file."""
+    file, spec = cluster.file, cluster.design.spec
+    before = cluster_text(file)
+    after = rewrite_for_survivor(before, spec, survivor, max(layout.site_number, layout.last_folder) + 1)
+    alone = parse(after, f"{file} (rewritten for {survivor} alone)", lambda *_: "0" * 64)
+    phase = departure_of(layout, make_design(replace(alone, sources=spec.sources, given=spec.given)))
+    lost = ", ".join(host.name for host in phase.released)
+    if not layout.survivor:
+        say(f"checking that {lost} do not answer, and comparing {survivor} with the backups")
+        others = [host.name for host in spec.hosts if host.name != survivor]
+        losses = asyncio.run(assess(cluster_of(file, cluster.design, without=others), phase))
+        diff = unified_diff(before.splitlines(), after.splitlines(), str(file), str(file), n=0, lineterm="")
+        for line in (*diff, "", *losses, *_consequences(cluster, phase)):
+            say(line)
+        confirm(f"Give up {lost} for good, and continue from {survivor}?", yes)
+    give_up(cluster, phase)
+    if after != before:
+        # Under such a name it never becomes part of a release.
+        former = Path(f"{file.resolve()}.{datetime.now(UTC):%Y%m%d%H%M%S}")
+        for path, text in ((former, before), (file.resolve(), after)):
+            files.replace(path, text, file.stat().st_mode & 0o777)
+        say(f"{file} has only {survivor} now; the former file is {former.name}")
+
+
+def _consequences(cluster: Cluster, phase: Phase) -> Iterator[str]:
+    """Yield what the operator must know besides the reports of the engines."""
+    lost, design = {host.name for host in phase.released}, phase.after
+    gone = (name for name, places in phase.start.archives.items() if lost.issuperset(places))
+    for layer in sorted({layer_of(design, name) for name in gone if name in design.components}):
+        yield f"{layer}: its history was only on the lost hosts, and begins again"
+    yield "Caches may lack their last changes. Queued mail and unshared files of the lost hosts are lost."
+    if folder := folder_of(design.spec):
+        yield (
+            f"Off-site backups go to the new folder {folder}. The earlier ones stay until you delete them: "
+            f"add --from {phase.start.site_number} to holdfast restore and holdfast backup list."
+        )
+    if unaware := sorted(name for name in lost if not cluster.vault.can_lock_out(name)):
+        yield (
+            f"NEVER start {', '.join(unaware)} in this network again. An earlier version of Holdfast set them up, so "
+            "they would not stop by themselves, and could take the floating address."
+        )

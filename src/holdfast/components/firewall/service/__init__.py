@@ -1,0 +1,1 @@
+"""Programs of the firewall that run on servers."""

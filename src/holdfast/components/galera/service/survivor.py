@@ -1,0 +1,77 @@
+"""Continue from the only member that is left: galera-tool survivor FACTS assess|detach"""
+
+import sys
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+from holdfast.host import commands, files, records
+from holdfast.host.errors import Failed
+
+from .archive import local_binlogs
+from .catalog import Entry
+from .decision import NO_CLUSTER
+from .facts import ABANDONED, DATA, LAST_VIEW, UNFINISHED, USER, Facts, Seen, facts_for_root
+from .peers import state_of
+from .run import recovered
+from .store import read_catalog
+
+# A member may take itself for synced this long after the others have gone on without it (evs.inactive_timeout).
+UNNOTICED_S = 5.0
+
+
+def format_time(unix_time: float) -> str:
+    """Return a time as `holdfast restore --to` takes it."""
+    return f"{datetime.fromtimestamp(unix_time, UTC):%Y-%m-%d %H:%M:%S}"
+
+
+def assess(facts: Facts) -> None:
+    """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
+    state = state_of(facts, facts.own)
+    synced_at = records.read_or(Seen, facts.seen, Seen()).last.get(facts.own)
+    if (DATA / UNFINISHED).exists() or not (DATA / "grastate.dat").exists() or not synced_at:
+        raise Failed(f"{DATA} is incomplete: its state transfer had not ended")
+    if state.cluster in ("", NO_CLUSTER):
+        raise Failed(f"its position is unknown ({state.why or 'no answer'}): start MariaDB there, and try again")
+    if state.cluster in state.ended:
+        raise Failed("its data are from before a restore")
+    print(f"{facts.own} has the commits up to {format_time(synced_at - UNNOTICED_S)} UTC; any later ones may be lost")
+    if state.corrupt:
+        print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
+    catalog, silent = read_catalog(facts) if facts.store else ((), {})
+    print(compare(catalog, state.cluster, max((binlog.upto for binlog in local_binlogs()), default=0), synced_at))
+    for repository, reason in silent.items():
+        print(f"not compared with the repository on {repository}: {reason}")
+
+
+def compare(catalog: Sequence[Entry], history: str, last_transaction: int, synced_at: float) -> str:
+    """Say whether the archive has later transactions of this copy's history, or a later history."""
+    if not catalog:
+        return "there is no archived binlog to compare with"
+    newer = [
+        entry.ended
+        for entry in catalog
+        if (max(entry.after, entry.upto) > last_transaction if entry.history == history else entry.begun > synced_at)
+    ]
+    if not newer:
+        return "the archive has nothing newer"
+    until = format_time(max(newer) + 1)
+    return (
+        "THE ARCHIVE IS AHEAD. Its newer commits are not replayed, but stay in the backups. To get them, restore "
+        f"this layer right afterwards: from off-site with --latest and --from, else with --to '{until}+00:00'"
+    )
+
+
+def detach(_facts: Facts) -> None:
+    """Have the next start begin a new history: lost members may have other changes under the coming numbers."""
+    # The folder of the server's socket has gone with its unit.
+    commands.output(("systemd-tmpfiles", "--create", "mariadb.conf"), 60.0)
+    commands.become(USER)
+    files.replace(ABANDONED, recovered()[0])
+    files.remove(LAST_VIEW)
+
+
+if __name__ == "__main__":
+    try:
+        {"assess": assess, "detach": detach}[sys.argv[2]](facts_for_root(sys.argv[1]))
+    except (Failed, OSError) as error:
+        sys.exit(str(error))

@@ -1,0 +1,127 @@
+"""Continue from the only member that is left: postgres-tool survivor FACTS assess|detach
+
+Both work on the files: after a boot without a quorum, Patroni does not start the server.
+"""
+
+import re
+import struct
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from holdfast.host import commands, files, records
+from holdfast.host.errors import Failed
+
+from .facts import Facts, read_facts
+from .postmaster import remove_stale_pid_file
+from .recovery import FETCH_TIMEOUT_S, Recovery
+from .sessions import SUPERUSER, run
+
+SEGMENT = re.compile("[0-9A-F]{24}")
+COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MULTILINE)
+PLAIN = {"LC_ALL": "C", "TZ": "UTC"}
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveEnd:
+    """The newest ``segment`` in the repositories that answer ("": none), and why the ``silent`` ones do not."""
+
+    segment: str = ""
+    restore_command: str = "false"
+    silent: tuple[str, ...] = ()
+
+
+def read_archive_end(facts: Facts) -> ArchiveEnd:
+    """Ask the repositories. Raises Failed."""
+    if not facts.archive:
+        return ArchiveEnd()
+    return records.parse(ArchiveEnd, commands.output((facts.archive, "archive-end", facts.data), FETCH_TIMEOUT_S))
+
+
+def written_segments(facts: Facts) -> list[Path]:
+    """Return the WAL segments, newest first, without those that are only recycled. Raises Failed if there is none."""
+    segments = []
+    for path in Path(facts.data, "pg_wal").iterdir():
+        if SEGMENT.fullmatch(path.name):
+            start = (int(path.name[8:16], 16) << 32) + int(path.name[16:], 16) * facts.segment_mb * 2**20
+            with path.open("rb") as file:
+                # xlp_pageaddr of the first page.
+                if file.read(16)[8:] == struct.pack("=Q", start):
+                    segments.append(path)
+    if not segments:
+        raise Failed(f"{facts.data} has no WAL")
+    return sorted(segments, reverse=True)
+
+
+def last_commit(facts: Facts, segments: list[Path]) -> str:
+    """Return the time of the last commit in segments that are given newest first; "" if they have none."""
+    for segment in segments:
+        # It ends with an error where the WAL ends.
+        if times := COMMIT.findall(run(f"{facts.programs}/pg_waldump", "-rTransaction", segment, env=PLAIN).stdout):
+            return str(times[-1])
+    return ""
+
+
+def read_control(facts: Facts, field: str) -> str:
+    """Return a field of pg_control. Raises Failed."""
+    lines = run(f"{facts.programs}/pg_controldata", facts.data, env=PLAIN).checked().splitlines()
+    return next(line.partition(":")[2].strip() for line in lines if line.startswith(field))
+
+
+def is_replica(facts: Facts) -> bool:
+    """Tell whether the server itself knows how far its pages are, and so refuses a timeline that does not fit."""
+    return read_control(facts, "Database cluster state") in ("in archive recovery", "shut down in recovery")
+
+
+def assess(facts: Facts) -> None:
+    """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
+    data = Path(facts.data)
+    unfinished = (data / "backup_label", Path(f"{data}.rewinding"), Path(facts.unfinished))
+    if not (data / "global/pg_control").exists() or any(path.exists() for path in unfinished):
+        raise Failed(f"{data} is incomplete: it was being copied, rewound or restored")
+    segments, archive = written_segments(facts), read_archive_end(facts)
+    until = last_commit(facts, segments) or f"{read_control(facts, 'Time of latest checkpoint')} UTC"
+    print(f"{facts.name} has the commits up to {until}; any later ones may be lost")
+    if Path(f"{data}.corrupt").exists():
+        print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
+    print(compare(segments[0].name, archive.segment))
+    for reason in archive.silent:
+        print(f"not compared with the repository on {reason}")
+
+
+def compare(own: str, archived: str) -> str:
+    """Say what follows from the names of the newest segments here and in the archive."""
+    if not archived:
+        return "there is no archived WAL to compare with"
+    if archived < own:
+        return "the archive has nothing newer"
+    if archived[:8] == own[:8]:
+        return f"the archive may have more (WAL up to {archived}, here {own}): that is replayed first"
+    return (
+        f"THE ARCHIVE IS AHEAD: another member led later (WAL up to {archived}, here {own}). That is replayed if "
+        "this copy can follow it; otherwise it stays in the backups, for holdfast restore"
+    )
+
+
+def detach(facts: Facts) -> None:
+    """Replay what the archive has beyond this copy, and begin a timeline that it does not know. Raises Failed."""
+    data, archive = Path(facts.data), read_archive_end(facts)
+    remove_stale_pid_file(data)
+    own_timeline = str(int(written_segments(facts)[0].name[:8], 16))
+    timelines = ("latest", own_timeline) if is_replica(facts) else (own_timeline,)
+    files.replace(data / "recovery.signal", "", 0o600)
+    files.remove(data / "standby.signal")
+    with TemporaryDirectory() as private:
+        parameters = {"restore_command": archive.restore_command}
+        Recovery(facts.programs, data, Path(private), facts.archive, parameters).promote(timelines)
+    if until := last_commit(facts, written_segments(facts)):
+        print(f"the database continues after its commit of {until}")
+
+
+if __name__ == "__main__":
+    try:
+        commands.become(SUPERUSER)
+        {"assess": assess, "detach": detach}[sys.argv[2]](read_facts(sys.argv[1]))
+    except (Failed, OSError) as error:
+        sys.exit(str(error))

@@ -1,0 +1,51 @@
+"""A cluster file rewritten for the only host that is left. Pure."""
+
+from io import StringIO
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from holdfast.components import registry
+from holdfast.model.spec import Durability, Spec
+from holdfast.model.storage import folder_of
+
+
+def rewrite_for_survivor(text: str, spec: Spec, survivor: str, next_site_number: int) -> str:
+    """Return the file ``text``, whose meaning is ``spec``, with everything on one host. Comments are kept.
+
+    Off-site backups move to the folder of ``next_site_number``: lost hosts may still be running somewhere, and would
+    archive other data under the same names.
+    """
+    yaml = YAML()
+    yaml.preserve_quotes, yaml.width = True, 4096
+    document = yaml.load(text)
+    for name in set(document["hosts"]) - {survivor}:
+        del document["hosts"][name]
+    # Its default follows from the hosts and the site's number, and addresses in a tunnel follow from it.
+    document["network"] = str(spec.network)
+    if folder_of(spec):
+        document["site_number"] = next_site_number
+        document.pop("standby_number", None)
+    if spec.promises.durability is Durability.PROTECTION:
+        # Commits would wait for a second server.
+        document["promises"]["durability"] = Durability.AVAILABILITY.value
+    for name, options in document["layers"].items():
+        if not options:
+            continue
+        layer = spec.layers[name]
+        for key in ("hosts", *registry()[layer.engine].rules.not_alone):
+            options.pop(key, None)
+        if layer.kind == "backup" and options.get("to"):
+            _move_repositories(options["to"], survivor)
+    output = StringIO()
+    yaml.dump(document, output)
+    return output.getvalue()
+
+
+def _move_repositories(places: list[dict[str, Any]], survivor: str) -> None:
+    """Replace all repositories on hosts with one on the survivor."""
+    positions = [position for position, place in enumerate(places) if place.get("hosts")]
+    for position in reversed(positions[1:]):
+        del places[position]
+    if positions:
+        places[positions[0]]["hosts"] = [survivor]

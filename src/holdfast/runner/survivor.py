@@ -1,0 +1,174 @@
+"""Continuing from the only server that is left.
+
+`assess` says what may be lost. `give_up` records the operator's decision. `detach` locks the lost hosts out, stops
+all members and makes their data independent. Then an ordinary apply starts an ordinary cluster of one server.
+From `give_up` to the end of `detach` the layout names the survivor, and every other change is refused.
+"""
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from holdfast.design.design import Design
+from holdfast.design.layout import Layout, layout_of
+from holdfast.design.transition import Phase, phases_of
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
+from holdfast.model.member import Member
+from holdfast.model.parts import Directory, File
+from holdfast.model.programs import LIBRARY
+from holdfast.model.spec import Host
+from holdfast.model.storage import folder_of
+from holdfast.model.survivor import Survival
+from holdfast.model.task import Task
+from holdfast.runner import converge, membership, remote_tasks, removal, state
+from holdfast.runner.acting import Requests, act_on_hosts
+from holdfast.runner.cluster import Cluster
+from holdfast.runner.context import RunContext
+from holdfast.runner.errors import RunError
+from holdfast.runner.releases import Releases
+from holdfast.runner.runs import recorded
+from holdfast.runner.transition import write_layout
+from holdfast.wire.base import WireError
+
+ASSESS_TIMEOUT_S = 3600.0
+# Given an address and ports, prints those that accept a connection.
+OPEN_PORTS = (
+    'for port; do socat -u /dev/null "TCP:$0:$port,connect-timeout=5" 2>/dev/null && echo "$port" & done; wait'
+)
+
+
+def command_for(survivor: str) -> str:
+    """Return the command's arguments, by which a second run finds what the first one left."""
+    return f"restore --survivor {survivor}"
+
+
+def departure_of(layout: Layout, alone: Design) -> Phase:
+    """Return the step from a layout to the design of one of its hosts; ``released`` are the lost hosts."""
+    return phases_of(layout, alone, frozenset(layout.names - {alone.spec.hosts[0].name}))[0]
+
+
+def survivals(design: Design) -> dict[Member, Survival]:
+    """Return the commands of all members whose engines need some."""
+    hooks = {member: design.components[member.component].membership.survive for member in design.members}
+    return {member: hook(design.contexts[member]) for member, hook in hooks.items() if hook}
+
+
+def refuse_missing_copies(design: Design, phase: Phase) -> None:
+    """Raise RunError if the survivor never had, or was still receiving, data that the cluster cannot do without."""
+    for member, survival in survivals(phase.after).items():
+        # In the present ``design``, a member that offers nothing only votes.
+        serves = member in design.declarations and design.declarations[member].offers
+        if survival.assess and not (serves and member.host in phase.start.settled_copies(member.component)):
+            raise RunError(
+                f"{member.host} has no complete copy of layer {phase.after.contexts[member].layer.name}; nothing was "
+                "changed. Bring back a host that has one, or restore the backups (docs/how-to/backups.md)"
+            )
+
+
+async def assess(cluster: Cluster, phase: Phase) -> list[str]:
+    """Return lines that say what may be lost. Only Holdfast's own programs on the survivor may change.
+
+    Raises RunError if a lost host answers or a copy is unusable, LockedError, UnreachableError.
+    """
+    refuse_missing_copies(cluster.design, phase)
+    survivor = phase.after.spec.hosts[0].name
+    async with cluster.undisturbed(command_for(survivor)) as fleet:
+        fleet.require_any()
+        vault, packed = cluster.vault, Releases.beside(cluster.file).packed
+        state.refuse_stale(
+            [listing["stamp"] for listing in (await state.listings(fleet)).values()], vault.path.parent
+        )
+        ctx = RunContext(cluster.design, fleet, {}, vault.id, packed, cluster.tell, 0, vault.hidden())
+        await _refuse_living(cluster, ctx, phase)
+        await _update_programs(ctx, survivor)
+
+        async def report(member: Member, argv: tuple[str, ...]) -> list[str]:
+            layer = phase.after.contexts[member].layer.name
+            output = await ctx.fleet.wires[survivor].run(argv, timeout_s=ASSESS_TIMEOUT_S)
+            if output.exit_code:
+                reason = remote_tasks.without_secrets(ctx, output.stderr.strip())
+                raise RunError(f"{survivor} cannot continue with layer {layer}: {reason}; nothing was changed")
+            return [f"{layer}: {line}" for line in remote_tasks.without_secrets(ctx, output.stdout).splitlines()]
+
+        questions = {member: survival.assess for member, survival in survivals(phase.after).items()}
+        reports = await asyncio.gather(*(report(member, argv) for member, argv in questions.items() if argv))
+    return [line for lines in reports for line in lines]
+
+
+async def _refuse_living(cluster: Cluster, ctx: RunContext, phase: Phase) -> None:
+    answers = await asyncio.gather(*map(partial(_is_alive, cluster, ctx, phase), phase.released))
+    if living := [host.name for host, answer in zip(phase.released, answers, strict=True) if answer]:
+        raise RunError(
+            f"still answering: {', '.join(living)}; nothing was changed. Newer data may be there: repair the cluster "
+            "(holdfast diagnose), or switch off every host that you want to give up"
+        )
+
+
+async def _is_alive(cluster: Cluster, ctx: RunContext, phase: Phase, host: Host) -> bool:
+    """Tell whether a host lets the operator in, or one of its engines answers the survivor."""
+    peers = (peer for member in phase.before.on(host.name) for peer in phase.before.declarations[member].peers)
+    ports = sorted({str(peer.port) for peer in peers if peer.protocol == "tcp" and not peer.transient})
+    (wire,) = ctx.fleet.wires.values()
+    output = await wire.run(("sh", "-c", OPEN_PORTS, host.address, *ports), timeout_s=membership.COMMAND_TIMEOUT_S)
+    if output.exit_code:
+        raise RunError(f"cannot tell whether {host.name} answers: {output.stderr.strip()}")
+    with suppress(WireError):
+        await (await (cluster.reach(host) if cluster.reach else cluster.connect(host.name))).close()
+        return True
+    return bool(output.stdout)
+
+
+async def _update_programs(ctx: RunContext, survivor: str) -> None:
+    """Install this version's Python modules: without a quorum, no apply can update a cluster of an older one."""
+    requests: Requests = {survivor: []}
+    for member in ctx.design.on(survivor):
+        parts = [part for part in ctx.design.parts[member] if isinstance(part, File | Directory)]
+        modules = [part for part in parts if isinstance(part, Directory) or part.path.endswith(".py")]
+        requests[survivor].append((member, [part for part in modules if part.path.startswith(LIBRARY)]))
+    await act_on_hosts(ctx, requests)
+
+
+def give_up(cluster: Cluster, phase: Phase) -> None:
+    """Record in the operator's folder that all other hosts are lost. May be repeated."""
+    write_layout(cluster.vault.path.parent, replace(phase.start, survivor=phase.after.spec.hosts[0].name))
+    for host in phase.released:
+        cluster.vault.give_up(host.name, host.public if phase.start.wireguard else host.address, time.time())
+    cluster.vault.save()
+
+
+async def detach(cluster: Cluster, layout: Layout) -> None:
+    """Make the only host of ``cluster`` independent of the others in ``layout``, and leave its members stopped.
+
+    May be repeated. Raises RunError, LockedError, UnreachableError.
+    """
+    design, phase = cluster.design, departure_of(layout, cluster.design)
+    survivor = design.spec.hosts[0].name
+    command = command_for(survivor)
+    with recorded(cluster.file, command, design.digest) as run:
+        async with cluster.operating(run, command) as ctx:
+            await cluster.keep_state(ctx, command)
+            ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
+            for stage in design.stages:
+                if system := [name for name in stage if design.components[name].system]:
+                    await converge.apply_component(ctx, *system)
+            await _update_programs(ctx, survivor)
+            ctx.say(f"stopping the members on {survivor}")
+            # They are disabled too, so none starts with its old configuration after a power cut.
+            for name in dict.fromkeys(
+                (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
+            ):
+                await removal.stop(ctx, Member(name, survivor))
+            for host, argv in membership.forgetting(phase):
+                if host == survivor:
+                    await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)
+            for member, survival in survivals(design).items():
+                what = f"detaching {member.name} from the lost hosts"
+                task = Task(member, survival.detach, what, "", "", lambda _readings: (), DATA_TIMEOUT_S, forced=True)
+                await remote_tasks.carry_out(ctx, task)
+            # So that no rebuilt cluster starts from the folder that is outdated now.
+            last_folder = design.spec.site_number if folder_of(design.spec) else 0
+            write_layout(cluster.vault.path.parent, replace(layout_of(design), last_folder=last_folder))
+            run.end("done")
+            await cluster.keep_state(ctx, command)

@@ -1,0 +1,119 @@
+"""Continuing from one server: the rewritten file, the refusals, the comparisons and the lock-out tokens."""
+
+import json
+import socket
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.firewall.service.lockout import LockoutSettings, exchange
+from holdfast.components.galera.service import survivor as galera
+from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.postgres.service import survivor as postgres
+from holdfast.design.design import Design, make_design
+from holdfast.design.layout import layout_of
+from holdfast.design.load import load
+from holdfast.design.parse import parse
+from holdfast.design.survivor_file import rewrite_for_survivor
+from holdfast.host import peers
+from holdfast.model.parts import File
+from holdfast.model.storage import folder_of, repositories
+from holdfast.runner.errors import RunError
+from holdfast.runner.survivor import departure_of, refuse_missing_copies
+from holdfast.runner.transition import refuse_layout, write_layout
+from holdfast.runner.vault import Vault
+
+PLAIN = "name: shop\nhosts: {a: 10.0.0.11, b: 10.0.0.12, c: 10.0.0.13}\nlayers: {database: {}}\n"
+DEMANDING = """\
+name: shop  # ours
+wireguard: true
+hosts: {a: 203.0.113.1, b: 203.0.113.2, c: 203.0.113.3}
+layers:
+  database: {hosts: [a, b, c], sync_replicas: 2}
+  mariadb: {kind: database, engine: galera, arbitrator: c}
+  cache: {}
+  metrics: {hosts: [b, c]}
+  logs: {hosts: [b, c]}
+  backup:
+    to:
+    - hosts: [b]
+    - s3: {endpoint: s3.example.org, region: eu-1, bucket: backups, access_key: AKIAEXAMPLE, secret_key: s3.key}
+    - hosts: [c]
+promises: {durability: protection}
+"""
+
+
+def design_of(text: str) -> Design:
+    return make_design(parse(text, "cluster.yaml", lambda *_: "0" * 64))
+
+
+def rewrite(text: str, survivor: str) -> str:
+    return rewrite_for_survivor(text, design_of(text).spec, survivor, 2)
+
+
+def test_the_survivor_keeps_its_address_and_gets_a_backup_folder_of_its_own() -> None:
+    text = rewrite(DEMANDING, "a")
+    spec = design_of(text).spec
+    assert spec.hosts == design_of(DEMANDING).spec.hosts[:1]
+    assert folder_of(spec) == "shop.site2"
+    assert [repository.host for repository in repositories(spec, spec.layers["backup"])] == ["a", ""]
+    assert "# ours" in text
+    assert rewrite(text, "a") == text
+
+
+def test_a_survivor_without_a_copy_of_a_database_is_refused() -> None:
+    design = design_of(DEMANDING)
+    layout = layout_of(design)
+    refuse_missing_copies(design, departure_of(layout, design_of(rewrite(DEMANDING, "a"))))
+    with pytest.raises(RunError, match="c has no complete copy of layer mariadb"):
+        refuse_missing_copies(design, departure_of(layout, design_of(rewrite(DEMANDING, "c"))))
+
+
+def test_nothing_is_applied_to_a_half_detached_survivor(tmp_path: Path) -> None:
+    design = design_of(PLAIN)
+    write_layout(tmp_path, replace(layout_of(design), survivor="a"))
+    with pytest.raises(RunError, match="restore --survivor a was interrupted"):
+        refuse_layout(tmp_path, design)
+
+
+def is_locked_out(token: str, revoked: list[str]) -> bool:
+    own, other = socket.socketpair()
+    with own, other:
+        peers.send(other, revoked)
+        verdict = exchange(LockoutSettings("", 0, token, [], [], {}), own)
+        assert token.encode() not in other.recv(4096)
+    return verdict
+
+
+def test_a_published_token_locks_out_the_lost_machine_and_not_its_successor(tmp_path: Path) -> None:
+    file, now = tmp_path / "cluster.yaml", datetime.now(UTC)
+    file.write_text(PLAIN)
+    vault = Vault.beside(file)
+    lost_token = vault.values_for(design_of(PLAIN), now)["lockout/b"]
+    vault.give_up("b", "10.0.0.12", now.timestamp())
+    vault.save()
+    design = make_design(load(file))
+    files = {part.path: part for member in design.on("a") for part in design.parts[member] if isinstance(part, File)}
+    settings = json.loads(files["/etc/holdfast/lockout.json"].content)
+    assert is_locked_out(lost_token, settings["revoked"])
+    assert not is_locked_out(vault.values_for(design, now)["lockout/b"], settings["revoked"])
+    assert settings["notify_until"] == {}
+
+
+@pytest.mark.parametrize(
+    ("timeline", "segment", "verdict"),
+    [(1, 9, "nothing newer"), (2, 4, "nothing newer"), (2, 5, "may have more"), (3, 4, "AHEAD")],
+)
+def test_wal_is_compared_by_timeline_first(timeline: int, segment: int, verdict: str) -> None:
+    assert verdict in postgres.compare(f"{2:08X}{5:016X}", f"{timeline:08X}{segment:016X}")
+
+
+@pytest.mark.parametrize(
+    ("history", "upto", "begun", "is_ahead"),
+    [("own", 50, 200, False), ("own", 51, 90, True), ("earlier", 99, 90, False), ("later", 1, 200, True)],
+)
+def test_binlog_numbers_count_only_within_one_history(history: str, upto: int, begun: int, is_ahead: bool) -> None:
+    entry = Entry("c", "id", "binlog", "c", begun, begun, 1, 1, False, history, 0, upto)
+    assert ("AHEAD" in galera.compare([entry], "own", 50, synced_at=100)) == is_ahead
