@@ -315,9 +315,7 @@ def test_no_socket_of_a_php_site_is_where_idle_files_are_removed() -> None:
     ],
 )
 def test_a_php_site_shows_no_file_that_only_happens_to_lie_there(path: str, served: bool) -> None:
-    rules = re.findall(
-        r"=~ m#(.*)#i\">\n    Satisfy All\n    Require all denied", php_files()["/etc/app/apache.conf"].content
-    )
+    rules = re.findall(r"=~ m#(.*)#i\">\n    Use Refuse", php_files()["/etc/app/apache.conf"].content)
     assert len(rules) == 2
     hidden = any(re.search(rule, f"/opt/holdfast/app/current/public/{path}", re.IGNORECASE) for rule in rules)
     assert hidden != served

@@ -95,6 +95,19 @@ def test_only_folders_of_the_package_become_writable(before: str, after: str, sa
     assert said in refused(TEXT.replace(before, after))
 
 
+@pytest.mark.parametrize("local", ["", ", local: [config]"])
+def test_a_folder_that_writable_places_elsewhere_is_not_in_the_document_root(local: str) -> None:
+    text = (
+        TEXT.replace("command: wiki", f"php: /usr/share/my-wiki/public, files: [config, up]{local}") + "  files: {}\n"
+    )
+    made = design(text.replace("/var/cache/my-wiki", "/usr/share/my-wiki/config"))
+    for path in ("/etc/systemd/system/app.service", "/usr/local/lib/holdfast/app-run"):
+        assert "my-wiki/config" in file(made, "app@a", path)
+        assert "public/config" not in file(made, "app@a", path)
+    both = "/usr/share/my-wiki/config, /usr/share/my-wiki/public/config"
+    assert "would be the same folder" in refused(text.replace("/var/cache/my-wiki", both))
+
+
 def test_a_document_root_may_be_where_debian_links_a_package_together() -> None:
     made = design(TEXT.replace("command: wiki", "php: /var/lib/my-wiki/public"))
     assert 'DocumentRoot "/var/lib/my-wiki/public"' in file(made, "app@a", "/etc/app/apache.conf")

@@ -171,3 +171,17 @@ def test_no_file_is_read_that_a_visitor_may_have_brought(tmp_path: Path) -> None
         (tmp_path / folder / ".htaccess").touch()
     (tmp_path / "link").symlink_to("up")
     assert list(dict(found_in(tmp_path, {f"{tmp_path}/up"}))) == [tmp_path, tmp_path / "-first"]
+
+
+@pytest.mark.parametrize(
+    ("options", "rules", "is_named"),
+    [
+        ("php: ., files: [private]", "", True),
+        ("php: ., files: [private]", "private/", False),
+        ("php: public, files: [private]", "", False),
+        ("php: public, files: [up, public/logs], local: [public/logs]", "", True),
+    ],
+)
+def test_a_private_folder_in_the_document_root_is_named(options: str, rules: str, is_named: bool) -> None:
+    findings = found({f"{rules}.htaccess": ""}, spec(TEXT.replace("php: ., files: [up]", options)))
+    assert any("visitors can download" in finding for finding in findings) == is_named

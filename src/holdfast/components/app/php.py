@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.environment import AUTHORITY, cache
 from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
+from holdfast.components.app.writable import in_code
 from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import programs
 from holdfast.model.component import Context
@@ -56,6 +57,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     # A staging copy runs what it has written itself, except in the folders of its original.
     original = context.spec.layers.get(layer.owner, layer)
     uploads = [seen for _, seen in mounts(context.spec, original, f"{home(original)}/current")]
+    uploads += options.writable
     words = {"name": called(layer), "folder": _folder(layer), "ping": HEALTH, "run": RUN, "translated": TRANSLATED}
     words |= {"author": "nobody" if layer.owner else called(layer), "staged": layer.owner}
     server = render(
@@ -84,19 +86,19 @@ def php_parts(context: Context) -> Iterator[Part]:
     translator = f"{programs.LIBRARY}/{called(layer)}-htaccess"
     yield from programs.shared("holdfast.model.htaccess")
     yield File(translator, program(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART)
-    start = render(__package__, "php.sh.j2", root=root, uploads=uploads, translator=translator, **words)
+    in_package = in_code(layer) if options.package else ()
+    start = render(
+        __package__, "php.sh.j2", root=root, uploads=uploads, in_package=in_package, translator=translator, **words
+    )
     yield File(php_command(layer), start, mode=0o755, unit=unit(layer), effect=Effect.RESTART)
 
 
 def mounts(spec: Spec, layer: Layer, release: str) -> tuple[tuple[str, str], ...]:
     """Return the folders with files of a PHP site's own, and where in its release, or package, it finds each."""
     options = AppOptions.of(layer)
-    if not options.php:
-        return ()
     whole = options.php if options.package else release
     everywhere = shared(spec, layer)
-    own = (each for each in options.files if each != ".")
-    return tuple((everywhere.get(each, f"{state(layer)}/{each}"), f"{whole}/{each}") for each in own)
+    return tuple((everywhere.get(each, f"{state(layer)}/{each}"), f"{whole}/{each}") for each in in_code(layer))
 
 
 def mount_point_check(spec: Spec, layer: Layer) -> tuple[str, ...]:

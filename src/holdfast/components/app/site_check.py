@@ -26,6 +26,9 @@ _OLD_PATH = re.compile(
 )
 # What is updated as a whole.
 _PART = re.compile(r"\b(?:components|lib|libraries|libs|plugins|themes|vendor)/[^/]+/|^wp-(?=admin/|includes/)")
+_PRIVATE_FOLDER = re.compile(
+    r"(?i)(^|/)(backups?|conf|config|data|invoices|logs?|private|secrets?|sessions?|storage)$"
+)
 _NO_LOG_FILE = "remove the line: holdfast logs shows PHP's errors"
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 # File, line, what is wrong, and its cure.
@@ -49,6 +52,7 @@ def site_weaknesses(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:
     yield from _grouped(options.source, faults)
     yield from _copies(layer, tree.names)
     yield from _folders(spec, layer, tree.names)
+    yield from _published(layer, tree.names)
     yield from _sqlite(spec, layer, tree)
 
 
@@ -162,6 +166,16 @@ def _folders(spec: Spec, layer: Layer, names: tuple[str, ...]) -> Iterator[Findi
         if folder.endswith(PAGE_CACHE):
             what = f"an edit clears the page cache {folder} on one server only: the others show the old page"
             yield Finding(what, f"layers.{layer.name}.local", "take it out of local")
+
+
+def _published(layer: Layer, names: tuple[str, ...]) -> Iterator[Finding]:
+    """Yield folders under ``files`` that sound private, but lie in the document root without rules of their own."""
+    options = AppOptions.of(layer)
+    for folder in options.files:
+        is_served = options.php == "." or folder.startswith(f"{options.php}/")
+        if is_served and _PRIVATE_FOLDER.search(folder) and f"{folder}/.htaccess" not in names:
+            remedy = f"if it is private, write Require all denied into {folder}/.htaccess, also on a running site"
+            yield Finding(f"visitors can download the files in {folder}", f"layers.{layer.name}.files", remedy)
 
 
 def _sqlite(spec: Spec, layer: Layer, tree: Tree) -> Iterator[Finding]:

@@ -27,6 +27,16 @@ def scratch(layer: Layer) -> dict[str, str]:
     return {f"{state(layer)}/writable/{each[1:].replace('/', '+')}": each for each in paths}
 
 
+def in_code(layer: Layer) -> tuple[str, ...]:
+    """Return the folders under ``files`` that a PHP site finds in its release, or in its package's document root.
+
+    A folder that ``writable`` places elsewhere is not among them: visitors could download its files.
+    """
+    options = AppOptions.of(layer)
+    placed = {_kept(layer, path) for path in options.writable}
+    return tuple(folder for folder in options.files if options.php and folder != "." and folder not in placed)
+
+
 def _kept(layer: Layer, path: str) -> str:
     return max((each for each in AppOptions.of(layer).files if path.endswith(f"/{each}")), key=len, default="")
 
@@ -46,8 +56,14 @@ def problems(spec: Spec, layer: Layer) -> Iterator[Problem]:
         if not name.startswith(family) or name.startswith(engines) or _SYSTEM.fullmatch(name):
             hint = f"it must be in {', '.join(ROOTS[:-1])} or {ROOTS[-1]}, in a folder named after the package"
             yield Problem((*where[:2], key), f"{path} is no folder of package {options.package} alone", hint)
+    public = [path for path in options.writable if options.php and path.startswith(f"{options.php}/")]
+    published = {_kept(layer, path): path for path in public if _kept(layer, path)}
+    for path in options.writable:
+        if path not in public and (twin := published.get(_kept(layer, path))):
+            message = f"{path} and {twin} would be the same folder, and visitors can read the second one"
+            yield Problem(where, message, "give one of them its own entry under files, with more of its path")
     # The application could turn the way to the inner one into a link, and root would mount it wherever that leads.
-    in_site = [f"{options.php}/{each}" for each in options.files if options.php and each != "."]
+    in_site = [f"{options.php}/{each}" for each in in_code(layer)]
     for outer, inner in permutations((*options.writable, *in_site), 2):
         if f"{inner}/".startswith(f"{outer}/") and {outer, inner} & {*options.writable}:
             yield Problem(where, f"{inner} is writable already, as part of {outer}", "name only one of them")

@@ -9,6 +9,8 @@ where a visitor may have brought such a file.
 - `%{HTTPS}` describes Apache's own connection, and no directive changes that. So a file that tests it becomes a
   `<Directory>` section, which tests how the visitor came to the edge.
 - `php_value` and `php_flag` belong to PHP inside of Apache. They become settings of PHP's process manager.
+- An uploaded file can read variables, which often hold passwords. FOLDER/uploads.conf undoes `SetEnv` in the folders
+  WRITTEN, and FOLDER/variables names the environment variables that Apache needs.
 """
 
 import os
@@ -26,6 +28,8 @@ APACHE, TIMEOUT_S = "/usr/sbin/apache2", 60.0
 VISITOR = "SetEnvIf Request_URI ^ VISITOR_HTTPS=off\nSetEnvIf X-Forwarded-Proto ^https$ VISITOR_HTTPS=on\n"
 # Names that need no quoting in either file.
 _PLAIN = re.compile(r"[\w.+@-]+")
+_READS_VARIABLE = re.compile(r"""(?i)(?:\$\{|env:|env\(\s*['"])(\w+)""")
+_SETS_VARIABLE = re.compile(r"""(?im)^\s*SetEnv\s+['"]?([\w.:-]+)""")
 # Prints the settings that a directory may change. With some that were removed, PHP would not start.
 CHANGEABLE = 'foreach (ini_get_all() as $name => $each) if ($each["access"] & INI_PERDIR) echo $name, "\\n";'
 
@@ -71,9 +75,17 @@ def found_in(folder: Path, written: Collection[str]) -> Iterator[tuple[Path, str
                 yield from found_in(Path(each), written)
 
 
+def hide_variables(rules: str, output: Path, written: Collection[str]) -> None:
+    """Write the two files that keep variables from uploaded rules. ``rules``: the text of the site's own files."""
+    unset = "".join(f"UnsetEnv {name}\n" for name in _SETS_VARIABLE.findall(rules))
+    _write(output / "uploads.conf", "".join(f'<Directory "{folder}">\n{unset}</Directory>\n' for folder in written))
+    _write(output / "variables", "".join(f"{name}\n" for name in _READS_VARIABLE.findall(rules)))
+
+
 def main(root: Path, conf: str, output: Path, written: Collection[str]) -> None:
-    """Write both files. A section that Apache refuses is left out, and its file stays in force. Raises Failed."""
+    """Write all files. A section that Apache refuses is left out, and its file stays in force. Raises Failed."""
     found = dict(found_in(root, written))
+    hide_variables("\n".join(found.values()), output, written)
     if wanted := {folder: text for folder, text in found.items() if any(settings(text))}:
         changeable = commands.output(("php", "-r", CHANGEABLE), TIMEOUT_S).split()
         _write(
