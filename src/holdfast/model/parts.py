@@ -130,7 +130,7 @@ class Link:
 class Unit:
     """A systemd unit: enabled and running, or kept off for good (masked).
 
-    ``verify`` is a command that must succeed after files changed, before a link or the unit is touched; when it
+    ``verify`` is a command that must succeed after files changed, and before a link changes or a unit restarts; if it
     fails, the files go back to what they were. ``timeout_s``: so long its restart may take.
     """
 

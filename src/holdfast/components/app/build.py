@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.before_release import before_package, before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
-from holdfast.components.app.containers import image_check
+from holdfast.components.app.containers import image_check, volume_check, volume_checker
 from holdfast.components.app.environment import for_settings, given_names, secret, variables
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
@@ -134,7 +134,7 @@ def build(context: Context) -> tuple[Part, ...]:
             if each != state(layer) and not options.image
         ),
         File(environment_file(layer), content, mode=0o600, sensitive=True, unit=unit(layer), effect=Effect.RESTART),
-        *((image_check(),) if options.image else ()),
+        *((image_check(), volume_checker(layer)) if options.image else ()),
         File(runner(layer), run_file(context), mode=0o755),
         *_settings(context),
         *shared_parts(context),
@@ -152,6 +152,9 @@ def build(context: Context) -> tuple[Part, ...]:
 def _web_unit(context: Context) -> Unit:
     layer, sharing = context.layer, can_share(context)
     checks = [shlex.join(each) for each in (mount_point_check(context.spec, layer), sharing) if each]
+    if AppOptions.of(layer).image:
+        image = places(home(layer), context.spec.sources[layer.name].digest)[0]
+        checks.append(shlex.join((*volume_check(layer), image)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
     return Unit(unit(layer), verify=verify, timeout_s=restart_s(layer) + (MERGE_TIMEOUT_S if sharing else 0))
 

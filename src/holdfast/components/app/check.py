@@ -77,6 +77,8 @@ def _origin(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
         return (Problem(("layers", layer.name), "neither source nor package is given", hint),)
     if options.image:
         return tuple(_image(spec, layer))
+    if options.discard_volumes:
+        return (_at(layer, "discard_volumes", "only an image has volumes", "leave this out"),)
     if options.registry:
         return (_at(layer, "registry", "there is no image to fetch from it", "give image: too, or leave this out"),)
     if options.package and (key := next((each for each in OF_SOURCE if getattr(options, each)), "")):

@@ -11,10 +11,11 @@ from holdfast.components.app.environment import AUTHORITY, inside_only, variable
 from holdfast.components.app.spec import IDS, PINNED, REGISTRY_PASSWORD, AppOptions, called, home, ids_of, state
 from holdfast.model.component import Context
 from holdfast.model.parts import File
+from holdfast.model.programs import LIBRARY
 from holdfast.model.quoting import sh
 from holdfast.model.recipe import MEANWHILE, Recipe
 from holdfast.model.spec import Layer
-from holdfast.model.templates import render
+from holdfast.model.templates import program, render
 
 PACKAGES = ("catatonit", "podman")
 PODMAN = "/usr/bin/podman --events-backend=none"
@@ -69,6 +70,16 @@ def _get(layer: Layer) -> str:
 def image_check() -> File:
     """Return the unit that all containers of a host wait for after a boot."""
     return File(f"/etc/systemd/system/{IMAGE_CHECK}", render(__package__, "image-check.service.j2", check=_CHECK))
+
+
+def volume_checker(layer: Layer) -> File:
+    """Return the program that refuses an image whose volumes would lose data."""
+    return File(f"{LIBRARY}/{called(layer)}-volumes", program(__package__, "volumes"), mode=0o755)
+
+
+def volume_check(layer: Layer) -> tuple[str, ...]:
+    """Return the command that runs `volume_checker`. The caller appends the directory of the image."""
+    return (volume_checker(layer).path, called(layer), *AppOptions.of(layer).discard_volumes)
 
 
 def container_command(context: Context, name: str, command: str) -> str:

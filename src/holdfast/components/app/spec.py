@@ -30,6 +30,8 @@ SettingsFile = Annotated[
 
 PackageFolder = Annotated[str, matching(r"(/[A-Za-z0-9_][A-Za-z0-9_.-]*)+", "a folder such as /var/cache/redmine")]
 
+VolumePath = Annotated[str, matching(r"(/[^/@\x00-\x1f]+)+", "a path such as /data, without a / at its end")]
+
 # The path that says how an application is, unless it has another one.
 HEALTH = "/healthz"
 
@@ -100,6 +102,11 @@ class AppOptions(SiteOptions):
         default="",
         description="Container image to run (registry.example.org/me/shop:1.4). With a source, the build file "
         "(Containerfile) or image archive (shop.tar) in it.",
+    )
+    discard_volumes: tuple[VolumePath, ...] = Field(
+        default=(),
+        description="The image's VOLUME paths whose files may be erased at every restart. An image with any other "
+        "volume is refused.",
     )
     registry: RegistryLogin = Field(
         default="",

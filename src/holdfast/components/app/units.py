@@ -2,7 +2,13 @@
 
 import shlex
 
-from holdfast.components.app.containers import IMAGE_CHECK, container_command, container_options, linkless
+from holdfast.components.app.containers import (
+    IMAGE_CHECK,
+    container_command,
+    container_options,
+    linkless,
+    volume_check,
+)
 from holdfast.components.app.php import RUN, mounts
 from holdfast.components.app.recipes import INSTALLED
 from holdfast.components.app.shared_folders import MERGE_TIMEOUT_S, merge_command, shared_program
@@ -91,6 +97,7 @@ def run_file(context: Context) -> str:
     words: dict[str, object] = {"user": called(layer), "environment": environment_file(layer)}
     words |= {"pin": _pin_program(layer)}
     if AppOptions.of(layer).image:
+        words["volume_check"] = shlex.join(volume_check(layer))
         options = literal(" ".join(container_options(context)))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
     words |= {"shared": shared_program(context), "shared_root": ROOT}

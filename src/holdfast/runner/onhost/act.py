@@ -75,7 +75,8 @@ def act_member(ledger: Ledger, member: str, of: dict[str, list[Data]]) -> None:
     saved = {part["path"]: snapshot(Path(part["path"])) for part in later}
     write_files(ledger, member, later)
     try:
-        verify(of["unit"] if later or of["link"] else [])
+        restarts = any(ledger["owed"].get(part["name"]) == "restart" for part in of["unit"])
+        verify(of["unit"] if later or of["link"] or restarts else [])
         for part in of["once"]:
             mark_once(part)
     except Failed:
