@@ -36,6 +36,32 @@ from holdfast.model.terms import SharedFolderTerms
 
 # So long after a switch the old site has told its workers to end.
 NOTICED_S = 3
+# For services and one-off commands alike: both run the same plugins.
+SANDBOX = (
+    "NoNewPrivileges=yes",
+    "CapabilityBoundingSet=",
+    "AmbientCapabilities=",
+    "ProtectSystem=strict",
+    "ProtectHome=yes",
+    "PrivateTmp=yes",
+    "PrivateDevices=yes",
+    "ProtectClock=yes",
+    "ProtectControlGroups=yes",
+    "ProtectHostname=yes",
+    "ProtectKernelLogs=yes",
+    "ProtectKernelModules=yes",
+    "ProtectKernelTunables=yes",
+    "ProtectProc=invisible",
+    "RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK",
+    "RestrictNamespaces=yes",
+    "RestrictRealtime=yes",
+    "RestrictSUIDSGID=yes",
+    "LockPersonality=yes",
+    "RemoveIPC=yes",
+    "SystemCallArchitectures=native",
+    "SystemCallFilter=@system-service",
+    "SystemCallErrorNumber=EPERM",
+)
 
 
 def unit_file(context: Context, name: str, command: str, **words: object) -> str:
@@ -56,6 +82,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         "app.service.j2",
         in_charge=IN_CHARGE if context.spec.sites else "",
         container=container,
+        sandbox=SANDBOX,
         image_check=IMAGE_CHECK,
         mounts=_mounts(context, f"{home(layer)}/current"),
         scratch=scratch(layer),
@@ -100,7 +127,7 @@ def run_file(context: Context) -> str:
         words["volume_check"] = shlex.join(volume_check(layer))
         options = literal(" ".join(container_options(context)))
         return render(__package__, "run-container.sh.j2", options=options, image_check=IMAGE_CHECK, **words)
-    words |= {"shared": shared_program(context), "shared_root": ROOT}
+    words |= {"shared": shared_program(context), "shared_root": ROOT, "sandbox": SANDBOX}
     seen = _mounts(context, "$directory")
     return render(__package__, "run.sh.j2", installed=INSTALLED, mounts=seen, pins=_pins(context), **words)
 

@@ -23,6 +23,7 @@ from holdfast.components.app.spec import (
     state,
     unit,
 )
+from holdfast.components.app.units import SANDBOX
 from holdfast.components.app.workers import everywhere
 from holdfast.components.staging.names import Names
 from holdfast.model.component import Binding, Context, Declaration, Need, Offer
@@ -127,7 +128,9 @@ def build(context: Context) -> tuple[Part, ...]:
     properties, web = _properties(site, own.layer), unit(own.layer)
     words = {"names": names, "current": directory(site), "installed": INSTALLED}
     serve = render(__package__, "serve.sh.j2", percent=UPLOADS_REFUSED_PERCENT, **words)
-    run = render(__package__, "run.sh.j2", properties=properties, environment=environment_file(own.layer), **words)
+    run = render(
+        __package__, "run.sh.j2", properties=SANDBOX + properties, environment=environment_file(own.layer), **words
+    )
     drop_in = render(__package__, "staging.conf.j2", properties=properties)
     return (
         *(_unnumbered(each) if isinstance(each, User) else each for each in build_application(own)),
