@@ -217,7 +217,7 @@ def main() -> None:
         get("/reset/Mg/c8x1ab-5f3d9c0a1b2c3d4e5f60718293a4b5c6/")
         time.sleep(1.5)
         logged = [json.loads(line)["uri"] for line in (folder / "access.log").read_text().splitlines()]
-        json.dump(found | {"logged": [each for each in logged if each.startswith("/reset")]}, sys.stdout)
+        json.dump(found | {"logged": [each for each in logged if each.startswith(("/reset", "/***"))]}, sys.stdout)
     finally:
         for each in (run, shared):
             each.terminate()

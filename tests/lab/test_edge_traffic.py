@@ -90,7 +90,7 @@ def test_strangers_and_releases_spoil_no_page(cluster: LabCluster) -> None:
     assert found["after"] == ["200 old.css", "200 old.js", "404 none"]
     assert found["uploads"] == {"taken": 64, "429": 16}
     # Each worker of nginx writes its own buffer, in any order.
-    assert sorted(found["logged"]) == ["/reset", "/reset/Mg/***/"]
+    assert sorted(found["logged"]) == ["/***", "/reset"]
 
 
 @pytest.fixture(scope="module")

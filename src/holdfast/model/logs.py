@@ -7,6 +7,17 @@ from typing import Any
 
 # syslog's levels, the worst first; a line has the number.
 LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
+# Matches a URL path that may hold a login token, as a password reset link does. Only group 1 may be logged.
+SENSITIVE_PATH = (
+    # A path segment, unless it is the name of a file,
+    r"^([^?]*?/)(?![^/?;]*\.[a-z0-9]{2,5}(?:\?|$))(?:"
+    # with a long word or a UUID,
+    r"[^/?]*?\b(?:\w{16}|\w{4}-\w{4}-\w{12})"
+    # or long and in mixed case, as base64 is;
+    r"|(?=[^/?]{16})(?=[^/?]*[a-z])[^/?]+[A-Z]"
+    # or one that announces a token, however short that is.
+    r"|(?i:(?=[^/?]*(?:reset|passw|recover|token)))[^/?]*/[^?])"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from holdfast.components.app.written import PAGE_CACHE
 from holdfast.model import programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
+from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import Effect, File, Package, Part, value
 from holdfast.model.recipe import places
 from holdfast.model.spec import Layer, Spec
@@ -70,6 +71,7 @@ def php_parts(context: Context) -> Iterator[Part]:
         uploads=uploads,
         mirrored=list(shared(context.spec, layer).values()) if context.spec.sites else [],
         modules=MODULES,
+        sensitive_path=SENSITIVE_PATH,
         **words,
     )
     yield _setting(layer, "apache.conf", server)

@@ -9,6 +9,7 @@ from holdfast.components.nginx.relay import PURPOSE, relay_of, with_relay
 from holdfast.components.nginx.spec import NginxOptions, names_of
 from holdfast.model.component import FIREWALL_TABLES, Binding, Context, Declaration, Drain, Need, Offer
 from holdfast.model.domains import is_wildcard
+from holdfast.model.logs import SENSITIVE_PATH
 from holdfast.model.parts import (
     Certificate,
     Directory,
@@ -186,6 +187,7 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "uploads": uploads(options),
         "on_disk": largest_body_bytes(options) > IN_MEMORY_BYTES,
         "below": below,
+        "sensitive_path": SENSITIVE_PATH,
         "edges": [each.address for each in context.peers if each != context.host],
         "relay": relay_of(context),
         "finish_s": FINISH_S,
