@@ -234,3 +234,19 @@ def test_the_log_of_a_mail_does_not_grow_with_its_attempts(tmp_path: Path, monke
     log.write_text(LOG * 100)
     queues.run()
     assert (log.stat().st_size <= queues.LOG_MAX_BYTES, log.read_text().endswith(LOG)) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("option", "rows"),
+    [
+        ("mail: catch", ["send.app: example.org:b.example"]),
+        ("mail: send", ["send.app: example.org"]),
+        ("mail_domains: [b.example]", ["send.app: example.org", "send.copy: b.example"]),
+    ],
+)
+def test_an_application_sends_from_its_own_domains_only(option: str, rows: list[str]) -> None:
+    service = "mail: {server: smtp.example.org, sender: web@example.org, domains: [example.org, b.example]}\n"
+    spec = parse(CLUSTER.replace("mail: catch", option) + service, "cluster.yaml", lambda *_: "")
+    parts = make_design(spec).parts[Member("exim", "b")]
+    table = next(part.content for part in parts if isinstance(part, File) and part.path.endswith("sender-domains"))
+    assert table.splitlines()[1:-1] == rows

@@ -17,6 +17,13 @@ MailMode = Annotated[
     Literal["send", "catch"],
     Field(description="What becomes of its mail. catch: it never leaves the host; `holdfast mail list` shows it."),
 ]
+MailDomains = Annotated[
+    tuple[Domain, ...],
+    Field(
+        description="Domains that it may use in From. By default those of `mail.domains` that it serves, or all of "
+        "them if no other application sends mail."
+    ),
+]
 
 
 class MailService(Section):

@@ -17,6 +17,18 @@ def mail_of(spec: Spec, layer: Layer) -> str:
     return layer.options.mail if spec.mail or layer.options.mail == "catch" else ""
 
 
+def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
+    """Return the domains that an application may use in From.
+
+    Unless it names them, these are the mail service's domains that it serves; all of them if no other one sends mail.
+    """
+    options = SiteOptions.of(layer)
+    if options.mail_domains or not spec.mail:
+        return options.mail_domains
+    is_alone = all(mail_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name)
+    return tuple(domain for domain in spec.mail.domains if is_alone or {domain, f"www.{domain}"} & {*options.domains})
+
+
 def barred_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
     """Return the ports of other machines that an application may not connect to.
 

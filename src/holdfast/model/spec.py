@@ -13,7 +13,7 @@ from holdfast.model.acme import AcmeDns
 from holdfast.model.announce import Announce
 from holdfast.model.fields import Address, BodySize, Interface, KeptFolders, LocalFolders, Section, SiteName
 from holdfast.model.grouping import grouped
-from holdfast.model.mail import MailMode, MailService
+from holdfast.model.mail import MailDomains, MailMode, MailService
 from holdfast.model.rotation import Phase
 from holdfast.model.ssh import Ssh
 from holdfast.model.staging import Staging
@@ -124,6 +124,7 @@ class SiteOptions(Options):
         "data, unless the cache is sharded.",
     )
     mail: MailMode = "send"
+    mail_domains: MailDomains = ()
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return every host, if the application has such files; the first two when all of them are shared."""

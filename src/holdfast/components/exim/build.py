@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from holdfast.model.component import Context, Declaration, Offer
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, MailService, MailTerms
 from holdfast.model.mail_queue import HOST_ITSELF, MAX_MAILS, MAX_MIB
-from holdfast.model.mailing import PROGRAM, mail_of
+from holdfast.model.mailing import PROGRAM, mail_of, sender_domains
 from holdfast.model.parts import (
     Effect,
     File,
@@ -21,7 +21,7 @@ from holdfast.model.parts import (
 )
 from holdfast.model.programs import LIBRARY, launcher, package, shared
 from holdfast.model.spec import Host, Layer, Spec
-from holdfast.model.templates import render
+from holdfast.model.templates import HEAD, render
 
 USER, BINARY, SPOOL, FOLDER = "Debian-exim", "/usr/sbin/exim4", "/var/spool/exim4", "/etc/exim4"
 RELAY, RUNNER = "holdfast-mail", "holdfast-mail-queue"
@@ -50,6 +50,7 @@ def build(context: Context) -> tuple[Part, ...]:
         *map(Package, ("ca-certificates", "iproute2", "msmtp", "python3")),
         *_unprivileged(),
         *(_account(service) if service else ()),
+        File(f"{FOLDER}/sender-domains", _sender_table(context.spec)),
         File(f"{FOLDER}/exim4.conf", _configuration(context), unit=relay, effect=Effect.RESTART),
         # Read for each mail: an application that comes or goes restarts nothing.
         File(ADMIT, _admission(context), mode=0o755),
@@ -99,6 +100,13 @@ def _configuration(context: Context) -> str:
         host_itself=HOST_ITSELF,
     )
     return literal(text)
+
+
+def _sender_table(spec: Spec) -> str:
+    """Return the domains that may stand in From, by queue. Exim reads this for each delivery."""
+    rows = {layer.name: sender_domains(spec, layer) for layer in spec.of_kind("app")}
+    rows[HOST_ITSELF] = spec.mail.domains if spec.mail else ()
+    return HEAD + "".join(f"send.{name}: {':'.join(domains)}\n" for name, domains in rows.items() if domains)
 
 
 def _admission(context: Context) -> str:
