@@ -16,7 +16,7 @@ from ruamel.yaml import YAML
 from effort import tries
 from holdfast.design.design import make_design, problems
 from holdfast.design.load import load
-from holdfast.model.parts import OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
+from holdfast.model.parts import GENERATION, OWN_NAMES, Archive, Effect, File, Link, Secret, Unit, key_of, values_in
 from test_contract import DATA_ONLY, LARGE, LAYOUTS, OF_THE_SYSTEM, SOURCE_DIGEST, design, members, read
 
 
@@ -31,7 +31,7 @@ def test_every_layout_binds(layout: str) -> None:
 @pytest.mark.parametrize("layout", list(LAYOUTS))
 def test_every_value_is_declared(layout: str) -> None:
     made = design(layout)
-    known = {"pki/ca.crt", OWN_NAMES} | {secret.name for secret in made.secrets()}
+    known = {"pki/ca.crt", OWN_NAMES, GENERATION} | {secret.name for secret in made.secrets()}
     known |= {f"{each.name}.{kind}" for each in made.certificates() for kind in ("crt", "key")}
     known |= {f"{each.authority}.crt" for each in made.certificates()}
     named = {

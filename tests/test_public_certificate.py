@@ -31,8 +31,9 @@ from holdfast.host import commands, files, peers, records
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 from holdfast.model.member import Member
-from holdfast.model.parts import Certificate, File
+from holdfast.model.parts import Certificate, File, put_values
 from holdfast.runner import authority as pki
+from holdfast.runner.vault import Vault
 
 SHOP, WWW, DAY_S = "shop.example.org", "www.example.org", 86400
 ADDRESSES = {"a": "127.0.45.1", "b": "127.0.45.2", "c": "127.0.45.3"}
@@ -85,7 +86,7 @@ class Edges:
         if "elsewhere" in names:
             raise Failed("it leads elsewhere")
         time.sleep(0.3)
-        made, folder = bundle(*names.split()), settings.state / "certs/edge"
+        made, folder = bundle(*names.split()), settings.state / "certs" / words[words.index("--alias") + 1]
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "privkey.pem").write_text(made.key)
         (folder / "fullchain.pem").write_text(made.chain)
@@ -149,6 +150,21 @@ def test_it_is_renewed_without_any_one_host_which_then_orders_nothing(edges: Edg
     edges.renew(dead)
     assert edges.agree("abc")
     assert edges.orders == [SHOP]
+
+
+@pytest.mark.slow
+def test_a_planted_certificate_ends_with_its_generation(edges: Edges) -> None:
+    """Dated ahead, it would outrank every real one, and never be due. Host c brings it back later."""
+    planted = bundle(SHOP, age_days=-900)
+    edges.give(planted)
+    edges.renew("a")
+    assert edges.orders == []
+    for hosts in ("ab", "c"):
+        edges.hosts |= {host: replace(edges.hosts[host], generation="next") for host in hosts}
+        edges.renew("abc")
+    assert edges.agree("abc")
+    assert edges.orders == [SHOP]
+    assert planted.key not in edges.hosts["a"].edge.key.read_text()
 
 
 @pytest.mark.slow
@@ -299,3 +315,16 @@ def test_the_edge_hosts_of_both_sites_know_and_reach_each_other() -> None:
         ("a", "z"),
         ("z", "a"),
     }
+
+
+def test_the_generation_changes_only_in_the_last_phase_of_a_rotation(tmp_path: Path) -> None:
+    layers = f"{{edge: {{acme: ops@example.org}}, app: {{package: shop, command: shop, domains: [{SHOP}]}}}}"
+    design = make_design(parse(f"name: x\nhosts: {{a: 10.5.0.1}}\nlayers: {layers}", "cluster.yaml", lambda *_: ""))
+    parts = design.parts[Member("dehydrated", "a")]
+    text = next(part.content for part in parts if isinstance(part, File) and part.path == SETTINGS)
+    vault, generations = Vault.beside(tmp_path / "cluster.yaml"), []
+    for _ in range(5):
+        generations.append(records.parse(Settings, put_values(text, vault.values_for(design, pki.now()))).generation)
+        vault.advance(design, pki.now())
+    assert generations[:3] == ["", "", ""]
+    assert generations[3] == generations[4] != ""

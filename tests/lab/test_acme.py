@@ -86,10 +86,15 @@ def test_hosts_that_begin_together_order_one_certificate(edges: LabCluster, pebb
     assert edges.let_in("a", 7904) == {"acme"}
 
 
-def test_a_replaced_host_has_it_when_it_starts(edges: LabCluster, pebble: Authority) -> None:
+def test_a_replaced_host_has_a_certificate_when_it_starts_and_all_get_a_new_one(
+    edges: LabCluster, pebble: Authority
+) -> None:
     before = agreed(edges, pebble, "abc")
     edges.replace("c")
-    assert (shown(edges, pebble, "c"), pebble.issued) == (before, 1)
+    assert shown(edges, pebble, "c")
+    finish_rounds(edges, "abc")
+    agreed(edges, pebble, "abc", not_this=before)
+    assert pebble.issued == 2
 
 
 def test_a_wildcard_is_proved_by_dns(edges: LabCluster, pebble: Authority) -> None:
@@ -99,7 +104,7 @@ def test_a_wildcard_is_proved_by_dns(edges: LabCluster, pebble: Authority) -> No
     edges.holdfast("apply", "-y", timeout_s=400)
     assert agreed(edges, pebble, "abc", "customer.example.org") == agreed(edges, pebble, "abc", "example.org")
     finish_rounds(edges, "abc")
-    assert pebble.issued == 2
+    assert pebble.issued == 3
     assert not run(["dig", "+short", f"@{HERE}", "_acme-challenge.example.org", "TXT"]).strip()
 
 
@@ -111,14 +116,10 @@ def test_a_challenge_follows_a_cname(edges: LabCluster, pebble: Authority) -> No
     assert not run(["dig", "+short", f"@{HERE}", "proofs.example.org", "TXT"]).strip()
 
 
-def test_a_stolen_key_is_replaced_as_the_readme_says(edges: LabCluster, pebble: Authority) -> None:
+def test_a_stolen_key_is_replaced_by_a_rotation(edges: LabCluster, pebble: Authority) -> None:
     public_key = ("openssl", "pkey", "-pubout", "-in", "/etc/holdfast/public/edge.pem")
     before, stolen = agreed(edges, pebble, "abc"), edges.inside("a", *public_key)
-    for host in edges.hosts:
-        edges.inside(host, "systemctl", "stop", "edge-acme.timer", "edge-acme.service", "edge-acme-peers.socket")
-    for host in edges.hosts:
-        edges.inside(host, "env", "-C", "/var/lib/dehydrated", "rm", "-rf", "installed.json", "certs", "accounts")
-    edges.holdfast("apply", "-y", timeout_s=400)
+    edges.holdfast("rotate", "-y", timeout_s=900)
     agreed(edges, pebble, "abc", not_this=before)
     assert edges.inside("a", *public_key) != stolen
 

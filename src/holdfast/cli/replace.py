@@ -75,6 +75,9 @@ def replace(
     cluster = cluster_of(file, design, timeout_s)
     if set(known) == set(hosts):
         forget_layout(cluster.vault.path.parent)
+    if set(hosts) & set(design.spec.hosts_of("edge")):
+        # The old server had the key of the public certificate, and may have planted its own.
+        cluster.vault.start_generation()
     plan = asyncio.run(cluster.plan())
     command = " ".join(("replace", *hosts))
     apply_plan(cluster, plan, yes, diffs=False, take_over=take_over, command=command, skip_preflight=skip_preflight)

@@ -20,6 +20,7 @@ from holdfast.model.contract import Component
 from holdfast.model.grouping import grouped
 from holdfast.model.member import Member
 from holdfast.model.parts import (
+    GENERATION,
     LAB_KEY,
     OWN_NAMES,
     PICTURE,
@@ -251,7 +252,7 @@ def _neighbour(engine: Component, context: Context, parts: tuple[Part, ...]) -> 
 
 
 def _refuse_unknown_values(parts: Mapping[Member, tuple[Part, ...]]) -> None:
-    known = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY}
+    known = {"pki/ca.crt", PICTURE, RUNBOOK, OWN_NAMES, LAB_KEY, GENERATION}
     for part in (part for own in parts.values() for part in own):
         if isinstance(part, Secret):
             known |= {part.name, old(part.name), new(part.name)}

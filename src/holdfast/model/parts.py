@@ -18,6 +18,8 @@ RUNBOOK = "runbook"
 OWN_NAMES = "host/names"
 # The public key of the folder's lab as a line of authorized_keys; empty without a lab.
 LAB_KEY = "ssh/lab"
+# Changes when a server is replaced or secrets are rotated; empty before. Servers then distrust keys that they shared.
+GENERATION = "vault/generation"
 # The name of the mark that stands for the sign @ itself.
 _SIGN = "="
 _REFERENCE = re.compile(rf"@@({_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")

@@ -15,6 +15,7 @@ from holdfast.design.load import small_text
 from holdfast.host import files, records
 from holdfast.model.errors import KnownError
 from holdfast.model.parts import (
+    GENERATION,
     GIVEN,
     IMPORTED,
     LAB_KEY,
@@ -109,6 +110,7 @@ class Vault:
         for secret in design.secrets():
             self._provide_secret(secret)
         here = {ID: self.id, OWN_NAMES: value(OWN_NAMES)} | self._certificates(design, now)
+        here[GENERATION] = self._values.get(GENERATION, "")
         here |= {each.name: systemd_value(self._values[each.name]) for each in design.secrets() if each.given}
         if design.spec.ssh.operators:
             here[LAB_KEY] = _lab_key(self.path.parent / LAB_KEY_FILE)
@@ -164,9 +166,16 @@ class Vault:
         elif phase is Phase.SWITCH:
             values[old(f"{PEOPLE}.crt")] = values[f"{PEOPLE}.crt"]
             values |= {name: values[new(name)] for name in values if new(name) in values}
+        elif phase is Phase.REVOKE:
+            # Not earlier: until now a stolen host certificate could fetch the new keys.
+            self.start_generation()
         elif phase is Phase.NONE:
             over = (PHASE, old(""), new(""))
             self._values = {name: text for name, text in values.items() if not name.startswith(over)}
+
+    def start_generation(self) -> None:
+        """Change `GENERATION` (in memory). It is random, so that an intruder cannot prepare for the next one."""
+        self._values[GENERATION] = secrets.token_hex(8)
 
     def _successors(self, design: Design, now: datetime) -> dict[str, str]:
         """Return new passwords, and a new CA for each one here: one that is out of use may come back with a layer."""
@@ -245,7 +254,9 @@ class Vault:
         return {
             text: name
             for name, text in self._values.items()
-            if not name.endswith(".crt") and name not in (ID, CLUSTER, PHASE) and len(text) >= SECRET_LENGTH
+            if not name.endswith(".crt")
+            and name not in (ID, CLUSTER, PHASE, GENERATION)
+            and len(text) >= SECRET_LENGTH
             if not name.startswith((f"{PUBLIC}/", STAGED))
         }
 

@@ -5,7 +5,19 @@ from collections.abc import Iterator
 
 from holdfast.model.acme import AcmeDns
 from holdfast.model.component import Context, Declaration, Need, Offer, Peer
-from holdfast.model.parts import Directory, Effect, File, Package, Part, Secret, Step, literal, running_unit, value
+from holdfast.model.parts import (
+    GENERATION,
+    Directory,
+    Effect,
+    File,
+    Package,
+    Part,
+    Secret,
+    Step,
+    literal,
+    running_unit,
+    value,
+)
 from holdfast.model.programs import LIBRARY, launcher, package, shared
 from holdfast.model.quoting import sh
 from holdfast.model.spec import EntryOptions, Host, Layer, Spec
@@ -44,6 +56,7 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one edge host."""
     options = EntryOptions.of(context.layer)
     text = literal(json.dumps(settings(context), indent=1) + "\n")
+    text = text.replace('"generation": ""', f'"generation": "{value(GENERATION)}"')
     is_there = ("test", "-e", CERTIFICATE, "-o", "-L", CERTIFICATE)
     return (
         *map(Package, ("dehydrated", "openssl", "python3")),
@@ -73,6 +86,7 @@ def settings(context: Context) -> dict[str, object]:
         "tls": OWN,
         "names": spec.domains,
         "authority": options.acme_server,
+        "generation": "",
         "config": CONFIG,
         "state": STATE,
         "edge": {

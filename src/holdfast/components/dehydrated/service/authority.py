@@ -23,7 +23,7 @@ def last_ordered(settings: Settings) -> Bundle | None:
         chain, key = ((folder / name).read_text(errors="replace") for name in ("fullchain.pem", "privkey.pem"))
     except FileNotFoundError:
         return None
-    return Bundle(settings.authority, chain, key)
+    return Bundle(settings.authority, chain, key, settings.generation)
 
 
 def order(settings: Settings, names: tuple[str, ...]) -> None:
@@ -70,6 +70,7 @@ def reason(done: commands.Result) -> str:
 
 
 def _folder(settings: Settings) -> Path:
-    """Each authority has its own, so that a certificate of a test server is never taken for a real one."""
+    """One for each authority and generation: neither a test certificate nor a stolen one may pass for current."""
     suffix = f"-{crc32(settings.authority.encode()):08x}" if settings.authority else ""
+    suffix += f"-{settings.generation}" if settings.generation else ""
     return settings.state / "certs" / f"edge{suffix}"

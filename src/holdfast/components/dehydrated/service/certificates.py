@@ -17,11 +17,12 @@ TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A certificate with its chain and its key, and the authority that it was ordered from."""
+    """A certificate with its chain and its key, and the authority and generation that it was ordered with."""
 
     authority: str
     chain: str
     key: str = field(repr=False)
+    generation: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,14 +60,22 @@ def _openssl(pem: str, *words: str) -> str:
     return done.checked() if done.ok or done.timed_out else ""
 
 
-def best(found: Iterable[Issued], authority: str, wanted: Collection[str], now: float) -> Issued | None:
-    """Return the one to show: it lasts, has most of the names, and is the newest, in this order.
+def best(
+    found: Iterable[Issued], authority: str, wanted: Collection[str], now: float, generation: str = ""
+) -> Issued | None:
+    """Return the one to show: it is of this generation, lasts, has most names, and is the newest, in this order.
 
     Names come before age, or a host that has missed an apply and the others would take turns to order for their own.
     """
 
-    def rank(each: Issued) -> tuple[bool, int, float, str]:
-        return each.left(now) > URGENT, len(each.covered(wanted)), each.begin, each.bundle.chain
+    def rank(each: Issued) -> tuple[bool, bool, int, float, str]:
+        return (
+            each.bundle.generation == generation,
+            each.left(now) > URGENT,
+            len(each.covered(wanted)),
+            each.begin,
+            each.bundle.chain,
+        )
 
     usable = (each for each in found if each.bundle.authority == authority and each.covered(wanted))
     return max(usable, key=rank, default=None)

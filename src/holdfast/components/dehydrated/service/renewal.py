@@ -75,11 +75,13 @@ def _take_turn(settings: Settings) -> str | None:
 
 def _needed(settings: Settings, found: Survey) -> tuple[Choice, tuple[Names, ...]]:
     now, held = time.time(), found.held
+    # An intruder may have its key, or may have planted it. It is shown only until there is a new one.
+    is_distrusted = held is not None and held.bundle.generation != settings.generation
     # With DNS-01 a name need not lead anywhere yet.
     exists: Callable[[str], bool | None] = (lambda _: True) if settings.dns else in_dns
     present, lasts = (held.covered(settings.names), held.left(now) > URGENT) if held else ((), False)
-    choice = sorted_out(settings.names, present, lasts, exists)
-    return choice, choice.orders(is_due(found, len(settings.peers) + 1, now))
+    choice = sorted_out(settings.names, present, lasts and not is_distrusted, exists)
+    return choice, choice.orders(is_distrusted or is_due(found, len(settings.peers) + 1, now))
 
 
 def _order(settings: Settings, orders: tuple[Names, ...]) -> str:

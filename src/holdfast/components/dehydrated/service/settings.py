@@ -30,6 +30,7 @@ class Settings:
 
     ``peers``: the address of every other edge host, at both sites. ``tls``: the folder with what shows them who this
     is. ``authority``: its ACME directory, "" for Let's Encrypt. ``config``: that of dehydrated.
+    ``generation``: changes with `replace` and `rotate`; a certificate of another one is replaced.
     """
 
     host: str
@@ -42,6 +43,7 @@ class Settings:
     state: Path
     edge: Edge
     dns: Dns | None
+    generation: str = ""
 
     @property
     def failure(self) -> Path:

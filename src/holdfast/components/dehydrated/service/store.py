@@ -20,7 +20,7 @@ def held(settings: Settings, offered: Iterable[Bundle | None] = ()) -> Issued | 
     """
     bundles = {_installed(settings), authority.last_ordered(settings), *offered}
     whole = filter(None, map(examined, filter(None, bundles)))
-    return best(whole, settings.authority, settings.names, time.time())
+    return best(whole, settings.authority, settings.names, time.time(), settings.generation)
 
 
 def adopt(settings: Settings, offered: Iterable[Bundle | None] = ()) -> Issued | None:
