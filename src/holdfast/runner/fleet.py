@@ -142,6 +142,7 @@ def _and_silent(
 
 async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
     """Return the reading of all members as `observe` does, and what no probe notices: their units and releases."""
+    in_use: dict[tuple[Member, str], bool] = {}
 
     async def one(host: str, wire: Wire) -> dict[Member, Reading]:
         members = design.on(host)
@@ -162,11 +163,31 @@ async def survey(design: Design, fleet: Fleet) -> dict[Member, Reading]:
             if own and "unanswered" in answer and found[member].state is State.OK:
                 found[member] = replace(found[member], state=State.UNKNOWN, reason=answer["unanswered"])
         for member, part in archives:
-            found[member] = with_release(found[member], part.path, answer["archives"].get(part.path, {}))
+            state = answer["archives"].get(part.path, {})
+            found[member] = with_release(found[member], part.path, state)
+            in_use[member, part.path] = state.get("in_use", True)
         return found
 
     answers, failures = await each_host(fleet, one)
-    return _and_silent(design, fleet, answers.values(), failures)
+    return with_outdated(_and_silent(design, fleet, answers.values(), failures), in_use)
+
+
+def with_outdated(readings: dict[Member, Reading], in_use: dict[tuple[Member, str], bool]) -> dict[Member, Reading]:
+    """Return readings in which a member is at best degraded if it does not run the release that others run.
+
+    ``in_use``: whether a member runs a release folder of the design. If none does, the design may be the old one.
+    """
+    live = {folder for (_, folder), is_used in in_use.items() if is_used}
+    outdated = {member for (member, folder), is_used in in_use.items() if folder in live and not is_used}
+    return readings | {
+        member: replace(
+            readings[member],
+            state=max(readings[member].state, State.DEGRADED, key=SEVERITY.index),
+            reason="; ".join(filter(None, ("it does not run the live release", readings[member].reason))),
+            remedy="unless a release is under way, holdfast apply brings it up to date",
+        )
+        for member in outdated
+    }
 
 
 def with_release(reading: Reading, path: str, state: Data) -> Reading:

@@ -97,6 +97,7 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         merge_s=MERGE_TIMEOUT_S,
         command=literal(systemd_words(command)),
         directory=directory(layer),
+        release=directory(layer) if source else "",
         environment=environment_file(layer),
         user=called(layer),
         programs=[f"{home(layer)}/current/{each}" for each in INSTALLED] if installs else [],

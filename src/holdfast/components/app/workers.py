@@ -6,7 +6,7 @@ What runs once in the cluster hangs on one target, which the guard of one host s
 import json
 from collections.abc import Iterator
 
-from holdfast.components.app.spec import AppOptions, Job, Worker, called, is_closed, unit
+from holdfast.components.app.spec import AppOptions, Job, Worker, called, directory, is_closed, unit
 from holdfast.components.app.units import ports_file, unit_file
 from holdfast.model.component import Binding, Context, Need
 from holdfast.model.fields import seconds
@@ -137,7 +137,10 @@ def guard_parts(context: Context) -> Iterator[Part]:
         for name, each in jobs.items()
     }
     command = f"{guard_program(layer)} {settings_file(layer)}"
-    texts[own] = render(__package__, "single.service.j2", name=called(layer), command=command, units=facts["units"])
+    release = directory(layer) if layer.name in context.spec.sources else ""
+    texts[own] = render(
+        __package__, "single.service.j2", release=release, name=called(layer), command=command, units=facts["units"]
+    )
     for name, text in texts.items():
         yield File(f"{UNITS}/{name}", text, unit=own, effect=Effect.RESTART)
     verify = ("systemd-analyze", "calendar", *(each.at for each in jobs.values())) if jobs else ()

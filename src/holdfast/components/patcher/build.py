@@ -17,7 +17,7 @@ PORT = 7907
 PURPOSE = "patch"
 SETTINGS, STATE, UNITS = "/etc/holdfast/patch", "/var/lib/holdfast/patch", "/etc/systemd/system"
 USER = "holdfast-patch"
-SERVICE = "holdfast-patch.service"
+SERVICE, RELEASE_CHECK = "holdfast-patch.service", "holdfast-release-check.service"
 
 
 def declare(spec: Spec, _layer: Layer, _host: Host) -> Declaration:
@@ -88,7 +88,21 @@ def look_after(context: Context, neighbours: tuple[Neighbour, ...]) -> tuple[Par
         "key": f"/holdfast-patch/{context.spec.name}",
         "members": [_as_data(each) for each in neighbours if each.member != context.member],
     }
-    return (*probing(neighbours), File(f"{SETTINGS}/facts.json", literal(json.dumps(facts, indent=1) + "\n")))
+    return (
+        *probing(neighbours),
+        *_release_check(context, neighbours),
+        File(f"{SETTINGS}/facts.json", literal(json.dumps(facts, indent=1) + "\n")),
+    )
+
+
+def _release_check(context: Context, neighbours: tuple[Neighbour, ...]) -> Iterator[Part]:
+    """Yield the unit that compares releases with the other hosts at boot, if there is anything to compare."""
+    released = (neighbour for neighbour in neighbours if neighbour.application in context.spec.sources)
+    services = [service for neighbour in released for service in neighbour.services]
+    if services and len(context.peers) > 1:
+        text = render(__package__, "release-check.service.j2", program=PROGRAM, services=services)
+        yield File(f"{UNITS}/{RELEASE_CHECK}", text)
+        yield Link(f"{UNITS}/multi-user.target.wants/{RELEASE_CHECK}", f"{UNITS}/{RELEASE_CHECK}")
 
 
 def _as_data(neighbour: Neighbour) -> dict[str, Any]:

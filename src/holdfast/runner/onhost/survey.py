@@ -31,5 +31,5 @@ def states_of(archives: dict[str, str]) -> dict[str, Data]:
     for path, beside in archives.items():
         # Behind a stranger's link: a plan tells of that, and all else must still be told here.
         with suppress(Refused):
-            states[path] = manifests.state_of(Path(path), beside)
+            states[path] = manifests.state_of(Path(path), beside) | {"in_use": manifests.is_live(Path(path))}
     return states

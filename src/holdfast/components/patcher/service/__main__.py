@@ -1,7 +1,6 @@
 """patch VERB: the commands of a host that concern its updates. Requests and answers are JSON.
 
-Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd work, answer and
-look-up.
+Operators use order, installed, holes, pending, begin and follow; timers look and schedule; systemd the others.
 """
 
 import json
@@ -20,6 +19,7 @@ from holdfast.model.updates import Order, Pending
 from . import apt, queries
 from .patch_steps import work
 from .pending import pending
+from .release_check import check_releases
 from .state import COMMAND_TIMEOUT_S, LOG, SETTINGS, Facts, GivenOrder, Outcome, forget, last_turn, load, save
 
 UNIT = "holdfast-patch.service"
@@ -109,6 +109,7 @@ def main(verb: str = "", heard: str = "0") -> None:
         "look": lambda: _pending(Selection()),
         "schedule": _schedule,
         "work": _work,
+        "check-releases": lambda: check_releases(_facts()),
         "answer": lambda: queries.serve(_facts()),
         "look-up": lambda: queries.look_up(_facts(), socket.socket(fileno=0)),
     }

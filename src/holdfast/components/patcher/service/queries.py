@@ -18,6 +18,7 @@ from holdfast.model.updates import Phase
 
 from . import lock
 from .gate import ClusterHealth, MemberHealth, with_suspects
+from .releases import LiveRelease, read_live_releases
 from .state import CLAIM, SETTINGS, Facts, last_turn
 
 T = TypeVar("T")
@@ -69,7 +70,7 @@ def ask(kind: type[T], facts: Facts, host: str, question: str) -> T:
         found = records.dump(_answer(facts, host, question)) if host == facts.host else _call(facts, host, question)
     except peers.TROUBLE as error:
         raise Failed(f"{host} does not answer: {error}") from error
-    if "error" in found:
+    if isinstance(found.get("error"), str):
         raise Failed(f"{host}: {found['error']}")
     return records.load(kind, found)
 
@@ -105,13 +106,15 @@ def look_up(facts: Facts, local: socket.socket) -> None:
             peers.send(local, _answer(facts, asker, question))
 
 
-def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str]:
+def _answer(facts: Facts, asker: str, question: str) -> Progress | dict[str, str] | dict[str, LiveRelease]:
     try:
         match question:
             case "progress":
                 return _progress()
             case "health":
                 return _progress(_members(facts))
+            case "releases":
+                return read_live_releases()
             case "lock" if facts.host in facts.dcs:
                 return {"holder": lock.take(facts, asker)}
             case "unlock" if facts.host in facts.dcs:

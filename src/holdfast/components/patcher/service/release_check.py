@@ -1,0 +1,68 @@
+"""At boot: keep an application off if this host has missed a release, or was reverted to an old snapshot.
+
+Without an answer the application starts, because a host that is left alone must serve. The check then goes on.
+"""
+
+from contextlib import suppress
+from pathlib import Path
+
+from holdfast.host import commands, files, locks, peers
+from holdfast.host.ledger import APPLY_LOCK
+from holdfast.host.notify import notify
+from holdfast.host.waiting import FOREVER, polls
+
+from . import queries
+from .releases import LiveRelease, is_outvoted, read_live_releases
+from .state import Facts, LocalMember
+
+RETRY_S = 30.0
+# Workers may finish what they have begun.
+STOP_TIMEOUT_S = 3600.0
+
+
+def check_releases(facts: Facts) -> None:
+    """Compare releases until each one is confirmed or disabled. Raises Failed."""
+    # The other hosts may stay away for any time.
+    for _ in polls(FOREVER, RETRY_S):
+        is_settled = _compare(facts)
+        notify("READY=1")
+        if is_settled:
+            return
+
+
+def _compare(facts: Facts) -> bool:
+    """Disable outdated releases. Returns False if a later answer could show another one."""
+    answers, silent = peers.ask_all(
+        facts.addresses.keys() - {facts.host},
+        lambda host: queries.ask(dict[str, LiveRelease], facts, host, "releases"),
+    )
+    live, is_settled = read_live_releases(), True
+    for member in (member for member in facts.members if member.name in live):
+        own = live[member.name]
+        others = {host: releases[member.name] for host, releases in answers.items() if member.name in releases}
+        if is_outvoted(own, others, others):
+            is_settled = False
+            if is_outvoted(own, others, _find_serving(facts, member, list(others))):
+                _disable(member, own)
+        elif silent and not others:
+            is_settled = False
+    return is_settled
+
+
+def _find_serving(facts: Facts, member: LocalMember, hosts: list[str]) -> set[str]:
+    answers, _ = peers.ask_all(hosts, lambda host: queries.ask(queries.Progress, facts, host, "health"))
+    return {
+        host
+        for host, answer in answers.items()
+        if any(health.component == member.name and health.works for health in answer.members)
+    }
+
+
+def _disable(member: LocalMember, release: LiveRelease) -> None:
+    """Mask the link, as systemd masks a unit. That outlasts a reboot, and the next apply sets it right."""
+    with suppress(locks.Busy), locks.locked(APPLY_LOCK, 0):
+        # An apply may have come in between.
+        if read_live_releases().get(member.name) == release:
+            commands.output(("systemctl", "stop", *member.services), STOP_TIMEOUT_S)
+            files.link(Path(release.link), "/dev/null")
+            print(f"{member.name} stays off: other hosts serve a later release. Run holdfast apply", flush=True)

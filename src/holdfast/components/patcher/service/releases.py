@@ -1,0 +1,34 @@
+"""Which releases are live on this host, and whether the other hosts have moved on."""
+
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from holdfast.host.ledger import read_ledger
+
+
+class LiveRelease(NamedTuple):
+    """The link that makes a release live, the release's folder, and when the link was set (Unix time)."""
+
+    link: str
+    folder: str
+    since_s: float
+
+
+def read_live_releases() -> dict[str, LiveRelease]:
+    """Return this host's releases by component, without those that were disabled."""
+    return {
+        entry["member"].partition("@")[0]: LiveRelease(path, str(link.readlink()), link.lstat().st_mtime)
+        for path, entry in read_ledger()["files"].items()
+        if (link := Path(path)).match("/opt/holdfast/*/current") and link.is_symlink() and link.is_dir()
+    }
+
+
+def is_outvoted(own: LiveRelease, others: Mapping[str, LiveRelease], serving: Collection[str]) -> bool:
+    """Tell whether more of the other hosts serve a release that went live later than have this one.
+
+    ``serving``: hosts where the application works. A broken release must not displace the last good one.
+    """
+    agreeing = [host for host, release in others.items() if release.folder == own.folder]
+    later = [host for host, release in others.items() if host not in agreeing and release.since_s > own.since_s]
+    return sum(host in serving for host in later) > len(agreeing)
