@@ -137,12 +137,13 @@ def shorten_logs() -> None:
 
 
 def run() -> None:
-    """Delete what is too old, and try what waits. Raises Failed if Exim cannot start."""
+    """Try what waits, and delete what is too old. Raises Failed if Exim cannot start."""
     shorten_logs()
     found = entries()
-    act(("-Mrm",), (each for each in found if time.time() - each.accepted_s > KEPT_DAYS * 86400))
     for queue in sorted({each.queue for each in found if each.state is MailState.WAITING}):
         commands.run((EXIM, f"-qG{queue}"), RUN_TIMEOUT_S).checked()
+    # Last: after weeks without power, or a jump of the clock, all mail looks old.
+    act(("-Mrm",), (each for each in found if time.time() - each.accepted_s > KEPT_DAYS * 86400))
 
 
 def queued() -> Iterator[dict[str, object]]:
