@@ -7,6 +7,7 @@ seeded    `seed.py` has replaced data that belonged to no cluster
 Each step may be interrupted and repeated.
 """
 
+import errno
 import sys
 from pathlib import Path
 
@@ -55,12 +56,25 @@ def clear(data: Path, *, keep: bool = True) -> None:
         if path.name in _IN_USE:
             continue
         if outgoing.exists():
-            files.move(path, outgoing / path.name)
+            move_tree(path, outgoing / path.name)
         else:
             files.remove(path)
     if outgoing.exists():
         move_to_quarantine(outgoing, data / QUARANTINE)
     files.replace(data / CLEARED, "")
+
+
+def move_tree(source: Path, target: Path) -> None:
+    """Move a file or directory, also on overlayfs, which cannot rename a directory of its image. Raises OSError."""
+    try:
+        files.move(source, target)
+    except OSError as error:
+        if error.errno not in (errno.EXDEV, errno.ENOTEMPTY) or not source.is_dir():
+            raise
+        files.make_folder(target, 0o700)
+        for path in source.iterdir():
+            move_tree(path, target / path.name)
+        files.remove_empty(source)
 
 
 def move_to_quarantine(source: Path, folder: Path) -> None:
