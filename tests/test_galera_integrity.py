@@ -5,15 +5,19 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import corruption, datadir, drift, run, switchover
 from holdfast.components.galera.service.decision import Answer, LastView, decide
 from holdfast.components.galera.service.roles import archivist
 from holdfast.components.galera.service.standby import Heartbeat, Lineage, check_restore
-from holdfast.host import files, quarantine
+from holdfast.components.galera.service.state import sparse
+from holdfast.host import files, quarantine, records
 from holdfast.host.errors import Failed
+from holdfast.model.probes import Output, State
 from holdfast.model.site_state import Report, Term
+from holdfast.model.warnings import Code
 from test_galera import ORDER, ready, starters
-from test_galera_programs import REPLICA, WRITER
+from test_galera_programs import REPLICA, WRITER, member_a
 
 
 def crashed(name: str, position: int, members: str) -> Answer:
@@ -84,6 +88,15 @@ def test_interrupted_transfers_leave_one_whole_copy_in_quarantine(
 
     newest = quarantine.list_entries(tmp_path / datadir.QUARANTINE)[-1]
     assert {(newest / name).read_text() for name in names} == {"old"}
+    state = replace(WRITER, quarantines=datadir.list_quarantines(tmp_path))
+    assert Code.DATA_QUARANTINED in read_member(Output(0, records.text(sparse(state)))).warnings
+
+
+def test_a_drift_check_that_keeps_failing_is_unknown_and_no_alarm(tmp_path: Path) -> None:
+    check = drift.DriftCheck(replace(member_a(tmp_path), parameters=tmp_path / "missing"))
+    states = [replace(WRITER, drift=check.run()) for _ in range(drift.MAX_FAILURES)]
+    readings = [read_member(Output(0, records.text(sparse(state)))) for state in states]
+    assert [(reading.state, reading.warnings) for reading in readings[-2:]] == [(State.OK, {}), (State.UNKNOWN, {})]
 
 
 def test_an_account_that_only_looks_like_ours_is_drift() -> None:

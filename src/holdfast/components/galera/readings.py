@@ -57,6 +57,8 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str) -> 
         warnings[Code.SETTINGS_DRIFT] = f"{', '.join(settings)}: {APPLY} resets that"
     if accounts := drift.get("accounts"):
         warnings[Code.ACCOUNTS_DRIFT] = f"accounts: {'; '.join(accounts)}"
+    if folders := " and ".join(state.get("quarantines", ())):
+        warnings[Code.DATA_QUARANTINED] = f"a repair has kept old data in {folders}: delete it if nothing is missing"
     if damage := state.get("corrupt"):
         warnings[Code.DATA_CORRUPT] = f"{damage}; rebuild this member: {rebuild}"
         if reading.state is State.OK:
@@ -64,6 +66,8 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str) -> 
     # With wsrep_on = OFF a member looks like a joiner.
     if settings and reading.state in (State.OK, State.STARTING):
         reading = replace(reading, state=State.DEGRADED, reason=", ".join(settings), remedy=APPLY, lasting=False)
+    if drift.get("error") and reading.state is State.OK:
+        reading = replace(reading, state=State.UNKNOWN, reason=f"cannot be checked for drift: {drift['error']}")
     if reading.reason.startswith("needs a full state transfer"):
         reading = replace(reading, remedy=f"free disk space, or give the old data up: {rebuild}")
     elif reading.reason.startswith("cannot start: the data cannot be read"):

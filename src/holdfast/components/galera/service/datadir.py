@@ -37,6 +37,12 @@ def has_databases(data: Path) -> bool:
     return any(path.is_dir() and path.name not in _SYSTEM_FOLDERS for path in list_contents(data))
 
 
+def list_quarantines(data: Path) -> tuple[str, ...]:
+    """Return the quarantines that are not empty: that of state transfers, and that of a lost site's own writes."""
+    folders = (data / QUARANTINE, data / COPIES.name / "diverged")
+    return tuple(str(folder) for folder in folders if quarantine.list_entries(folder))
+
+
 def check_space(data: Path) -> str:
     """Return why the disk cannot hold a second copy of the data, or "" if it can. Raises OSError."""
     transferred = [path for path in list_contents(data) if path.name not in _IN_USE and path.stem != "binlog"]

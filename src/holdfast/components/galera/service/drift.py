@@ -8,6 +8,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
+from dataclasses import replace
 from typing import Any
 
 from holdfast.host import commands, records
@@ -21,6 +22,7 @@ from .session import Disconnected, Session, quoted
 from .state import Drift
 
 MOST_NAMED = 10
+MAX_FAILURES = 5
 # The variables that durability, consistency, backups or encryption depend on. The option files set the first group.
 _CONFIGURED = (
     *("innodb_flush_log_at_trx_commit", "sync_binlog", "require_secure_transport", "binlog_format"),
@@ -126,14 +128,30 @@ def compare_accounts(session: Session, passwords: Mapping[str, list[str]]) -> It
 
 
 def find_drift(facts: Facts) -> Drift:
-    """Compare this member's server with the design. A comparison that fails counts as drift."""
-    settings, accounts = list[str](), ["the server could not be checked"]
-    with closing(Session()) as session, suppress(Failed, OSError, ValueError, LookupError):
+    """Compare this member's server with the design. Raises Failed, OSError, ValueError, LookupError."""
+    with closing(Session()) as session:
         session.query("SET wsrep_sync_wait = 0")
         changes = compare_settings(facts, session).items()
         settings = [f"{name} is {actual or 'empty'} instead of {wanted}" for name, (actual, wanted) in changes]
         accounts = list(compare_accounts(session, records.read(dict[str, list[str]], facts.accounts)))
     return Drift(tuple(settings), tuple(accounts[:MOST_NAMED]))
+
+
+class DriftCheck:
+    """Remembers the last comparison, because a busy server fails one now and then."""
+
+    def __init__(self, facts: Facts) -> None:
+        self._facts, self._last, self._failures = facts, Drift(), 0
+
+    def run(self) -> Drift:
+        """Return the newest result, with an ``error`` after `MAX_FAILURES` failures in a row."""
+        try:
+            self._last, self._failures = find_drift(self._facts), 0
+        except (Failed, OSError, ValueError, LookupError) as error:
+            self._failures += 1
+            if self._failures >= MAX_FAILURES:
+                return replace(self._last, error=str(error))
+        return self._last
 
 
 def main(facts: Facts, session: Session, action: str) -> None:

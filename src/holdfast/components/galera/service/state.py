@@ -86,10 +86,11 @@ NO_TABLES = Tables()
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """How a server differs from the design, one phrase for each finding."""
+    """How a server differs from the design, one phrase for each finding. ``error``: why that is not known now."""
 
     settings: tuple[str, ...] = ()
     accounts: tuple[str, ...] = ()
+    error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +116,8 @@ class MemberState:
     applying: str = ""
     tables: Tables = NO_TABLES
     drift: Drift | None = None
+    # The folders in which repairs have kept old data.
+    quarantines: tuple[str, ...] = ()
     # While it waits for the others.
     note: tuple[str, str, frozenset[str]] | None = None
     was_synced: bool = False

@@ -21,8 +21,9 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
 from .corruption import Detector
+from .datadir import list_quarantines
 from .decision import BUSY, READY, RESTORES, RUNS, is_stranded
-from .drift import find_drift
+from .drift import DriftCheck
 from .facts import DATA, RECEIVED, UNFINISHED, Facts, Leaving, Seen, last_view, read_damage, read_facts
 from .guard import NO_FC_LIMIT, Guard, kill_server, server_pid
 from .metrics import QUERY, page
@@ -75,7 +76,7 @@ class Member:
 
     def __init__(self, facts: Facts, session: Session) -> None:
         self.facts, self.guard, self.survey = facts, Guard(facts), Survey(facts.parameters)
-        self._session = session
+        self._session, self.drift = session, DriftCheck(facts)
         self._server: ServerStatus | None = None
         self._seen_s = self._remembered_s = self._counted_s = 0.0
         self._metrics: list[str] = []
@@ -273,7 +274,7 @@ class Page(BaseHTTPRequestHandler):
         if self.path == "/state":
             state = self.member.state()
             if state.phase == RUNS and "Holdfast-Drift" in self.headers:
-                state = replace(state, drift=find_drift(self.member.facts))
+                state = replace(state, drift=self.member.drift.run(), quarantines=list_quarantines(DATA))
             self._end(200, json.dumps(sparse(state)))
         elif self.path == "/metrics":
             self._end(200, self.member.metrics())
