@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+import sqlkit
 from holdfast.components.galera import recovery
 from holdfast.components.galera.build import SST_PROGRAMS
 from holdfast.components.galera.names import beside, replaced
@@ -19,8 +20,7 @@ from holdfast.components.galera.service import binlog_files, partial_restore, ru
 from holdfast.components.galera.service import restored_copy as galera_copy
 from holdfast.components.galera.service.restore import PUT_IN_PLACE, TAKE_BACK
 from holdfast.components.patcher.service import state
-from holdfast.components.postgres.service import restored_copy, start
-from holdfast.components.postgres.service.maintenance import why_beyond_repair
+from holdfast.components.postgres.service import restored_copy, start, wal
 from holdfast.host import files
 from holdfast.host.errors import Failed
 from holdfast.model.member import Member
@@ -108,8 +108,9 @@ def test_a_dead_copy_of_postgres_counts_as_stopped(tmp_path: Path) -> None:
     assert not names_in(tmp_path)
 
 
-def test_a_replica_whose_rewind_was_cut_off_is_copied_anew() -> None:
-    assert "cut off" in why_beyond_repair('FATAL:  invalid data in file "backup_label"')
+def test_a_replica_whose_rewind_was_cut_off_is_copied_anew(tmp_path: Path) -> None:
+    (tmp_path / "backup_label").touch()
+    assert not wal.has_checkpoint(sqlkit.facts(data=str(tmp_path)), wal.Control("7", 1, 40, was_primary=False))
 
 
 def test_half_a_table_that_was_dropped_is_not_the_last_drop() -> None:

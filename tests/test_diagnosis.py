@@ -103,6 +103,20 @@ def test_what_followed_and_what_customers_noticed_is_told_apart() -> None:
     assert [(each.what, each.times) for each in told.noticed] == [("requests that failed with 503", 2)]
 
 
+def test_a_full_disk_is_blamed_only_on_its_own_host() -> None:
+    error = 'ERROR:  could not write to file "base/pgsql_tmp/pgsql_tmp7.0": No space left on device'
+    diagnosis = told_by(
+        lines(
+            "0 a files 0-uploads-client-1: remote operation failed. [{errno=28}, {error=No space left on device}]",
+            f"1 c app {error}",
+            f"2 b patroni [7] app@app 10.0.0.3 {error}",
+            "3 c holdfast-patch waiting for base@b: the disk of / is full: 1 MB left",
+        )
+    )
+    events = (diagnosis.first, *diagnosis.others)
+    assert [event.what for event in events if event and "is full" in event.what] == ["the disk of b is full"]
+
+
 def test_nothing_is_told_of_a_cluster_that_is_well() -> None:
     well = lines(
         "0 a patroni INFO: no action. I am (a), the leader with the lock",

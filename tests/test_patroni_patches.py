@@ -18,6 +18,10 @@ API = """
 from http.server import BaseHTTPRequestHandler
 class RestApiHandler(BaseHTTPRequestHandler):
     pass
+    def get_postgresql_status(self, retry=False):
+        return self.server.patroni.dcs.cluster and self.answer
+    def do_GET(self, write_status_code_only=False):
+        self.get_postgresql_status, self.tags, self.status.last_lsn
 class RestApiServer:
     def __init__(self, options):
         self.__ssl_options, self._received_new_cert, self.socket, self.serial = options, False, None, None
@@ -96,6 +100,17 @@ for authority in ("old", "new"):
 effects = {"nodelay": api.RestApiHandler.disable_nagle_algorithm, "gateway": client.version_prefix == "/v3"}
 print(*(name for name, found in (effects | {"reload": server.reloaded}).items() if found))
 """
+# Prints whether it is readable after each of some (start of the server, replayed LSN). The leader is at 100.
+READS = """
+from types import SimpleNamespace as Has
+from patroni import api
+handler, patroni = object.__new__(api.RestApiHandler), Has(tags={}, dcs=Has(cluster=Has(status=Has(last_lsn=100))))
+handler.server = Has(patroni=patroni)
+for start, lsn in ((1, 90), (1, 100), (1, 90), (2, 90)):
+    handler.answer = dict(postmaster_start_time=start, replication_state="streaming", xlog={"replayed_location": lsn})
+    handler.get_postgresql_status()
+    print(int(patroni.tags["readable"]), end="")
+"""
 LEADER = '{"state": "running", "role": "primary"}\n{}\n'
 
 
@@ -105,9 +120,9 @@ def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tu
         "lib/sitecustomize.py": program("holdfast.components.postgres", "sitecustomize"),
         "lib/patroni/api.py": API.replace(old, new),
         "lib/patroni/dcs/store.py": DCS.replace(old, new),
-        "lib/patroni/ha.py": HA,
+        "lib/patroni/ha.py": HA.replace(old, new),
         "lib/patroni/request.py": REQUEST,
-        "facts.json": json.dumps({"name": "a", "members": {"a": "a", "b": "b"}}),
+        "facts.json": json.dumps({"name": "a", "data": "data", "members": {"a": "a", "b": "b"}}),
         "bin/patroni": main,
     }
     for name, text in texts.items():
@@ -115,6 +130,7 @@ def start(folder: Path, old: str = "", new: str = "", main: str = PATRONI) -> tu
         (folder / name).write_text(text)
     report = folder / "unpatched.json"
     told = {"PYTHONPATH": folder / "lib", "DCS_PROTOCOL": "store", "DCS_GATEWAY": "/v3", "UNPATCHED_FILE": report}
+    told["GUARDED_FILE"] = folder / "guarded"
     env = {"PATH": os.environ["PATH"], "FACTS_FILE": "facts.json"} | {name: str(each) for name, each in told.items()}
     done = subprocess.run(
         [sys.executable, folder / "bin/patroni"], capture_output=True, text=True, env=env, cwd=folder
@@ -182,3 +198,16 @@ def test_who_may_lead_first_in_an_empty_dcs(other: object, known: str, may_lead:
 def test_the_only_member_with_data_needs_no_timeline(other: object, may_lead: bool, tmp_path: Path) -> None:
     answers = {"a": replica(1, 50) | {"timeline": None}, "b": other}
     assert start(tmp_path, main=f"ANSWERS, KNOWN = {answers}, ''{ELECTION}") == ({str(may_lead)}, "")
+
+
+@pytest.mark.parametrize("renamed", ["fetch_node_status", "get_postgresql_status"])
+def test_a_member_without_a_safety_patch_is_degraded(renamed: str, tmp_path: Path) -> None:
+    _, report = start(tmp_path, renamed, "other_name")
+    assert read_postgres(Output(0, LEADER + report)).state is State.DEGRADED
+    assert (tmp_path / "guarded").exists() is (renamed != "fetch_node_status")
+
+
+def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_path: Path) -> None:
+    assert start(tmp_path, main=READS) == ({"0110"}, "")
+    (tmp_path / "data.corrupt").touch()
+    assert start(tmp_path, main=READS) == ({"0000"}, "")

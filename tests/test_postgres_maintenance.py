@@ -1,36 +1,21 @@
 """A database member that cannot follow, and how much WAL an absent one may keep: what postgres-upkeep decides."""
 
+import json
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service.maintenance import (
-    MIB,
-    follows,
-    rebuild,
-    slot_limit_mb,
-    why_beyond_repair,
-    why_not_now,
-)
-from holdfast.host import commands
+from holdfast.components.postgres.service.maintenance import MIB, slot_limit_mb, temp_limit_mb
+from holdfast.components.postgres.service.patroni_api import follows
+from holdfast.components.postgres.service.rebuild import Donor, is_stalled, set_aside, why_beyond_repair, why_not_now
+from holdfast.components.postgres.service.start import find_written_lsn
+from holdfast.components.postgres.service.wal import Control
+from holdfast.host import disks, quarantine
+from sqlkit import Keys, facts
 
 GIB = 1024 * MIB
-# Of a lab: the replica was off until its slot and the log it needed were gone.
-GONE = "FATAL:  … from WAL stream: ERROR:  requested WAL segment 0000000100000000000000A7 has already been removed"
-# As PostgreSQL says it when the folder of its log was emptied.
-EMPTIED = "PANIC:  could not locate a valid checkpoint record at 0/5A0000D8"
-UNREADABLE = "INFO: data dir for the cluster is not empty, but system ID is invalid; consider doing reinitialize"
-# A restore had left out what the replica had.
-ANOTHER_LOG = """LOG:  waiting for WAL to become available at 0/4E00018
-LOG:  record with incorrect prev-link 0/4C000F8 at 0/4E00028
-FATAL:  terminating walreceiver process due to administrator command
-"""
-FORKED = (
-    "LOG:  new timeline 9 forked off current database system timeline 7 before current recovery point 0/8000000\n"
-)
-REFUSED = 'FATAL:  could not access file "pg_cron": No such file or directory'
 
 
 def cluster(*members: str, **more: Any) -> dict[str, Any]:
@@ -51,25 +36,17 @@ def test_wal_that_is_kept_already_does_not_lower_the_limit() -> None:
     assert slot_limit_mb(2 * GIB, 5 * GIB) == slot_limit_mb(0, 7 * GIB)
 
 
-@pytest.mark.parametrize(
-    ("journal", "told"),
-    [
-        (GONE, "no longer has the WAL"),
-        (EMPTIED, "gone or damaged"),
-        (UNREADABLE, "control file"),
-        (10 * ANOTHER_LOG, "diverged from the leader's"),
-        (60 * FORKED, "diverged from the leader's"),
-    ],
-)
-def test_a_replica_without_its_wal_is_beyond_repair(journal: str, told: str) -> None:
-    assert told in why_beyond_repair(f"INFO: no action\n{journal}\n")
+@pytest.mark.parametrize(("free_mb", "limit_mb"), [(0, 16), (400, 64), (8192, 2048), (500_000, 5120)])
+def test_temporary_files_may_take_a_quarter_of_the_free_space(free_mb: int, limit_mb: int) -> None:
+    assert temp_limit_mb(free_mb * MIB) == limit_mb
 
 
 @pytest.mark.parametrize(
-    "journal", ["", REFUSED, ANOTHER_LOG, 5 * FORKED, "FATAL:  could not connect to the primary: timeout"]
+    ("samples", "stalled"),
+    [("777777", True), ("7-8-78", False), ("78-787", True), ("777---", False), ("---777", False), ("------", False)],
 )
-def test_what_a_copy_cannot_mend_is_no_reason_for_one(journal: str) -> None:
-    assert why_beyond_repair(journal) == ""
+def test_replay_is_stalled_only_if_it_stays_idle_in_one_segment(samples: str, stalled: bool) -> None:
+    assert is_stalled([sample.strip("-") for sample in samples]) is stalled
 
 
 @pytest.mark.parametrize(
@@ -81,6 +58,7 @@ def test_what_a_copy_cannot_mend_is_no_reason_for_one(journal: str) -> None:
         (cluster("a leader stopped", "b replica running"), "last good copy"),
         (cluster("b leader running", "c replica streaming"), "last good copy"),
         (cluster("a leader running", "b replica running", pause=True), "paused"),
+        ({"members": [{"name": "a", "role": "leader", "state": "running", "tags": {"corrupt": True}}]}, "sound data"),
         ({}, "last good copy"),
     ],
 )
@@ -96,17 +74,49 @@ def test_a_leader_and_who_streams_from_it_are_left_alone() -> None:
     assert not follows({"role": "replica"})
 
 
-@pytest.mark.parametrize(("state", "sent"), [("streaming", []), ("in archive recovery", ["/reinitialize"])])
-def test_a_replica_that_was_rewound_while_it_waited_its_turn_is_not_rebuilt(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, sent: list[str]
+@pytest.mark.parametrize(
+    ("status", "is_rebuilt"),
+    [
+        ({"state": "stopped"}, True),
+        ({"state": "creating replica"}, False),
+        ({"state": "running", "replication_state": "streaming"}, False),
+        ({}, False),
+    ],
+)
+def test_a_missing_control_file_counts_only_for_a_member_known_to_be_idle(
+    tmp_path: Path, status: dict[str, str], is_rebuilt: bool
 ) -> None:
-    answers = {
-        "/patroni": {"role": "replica", "replication_state": state},
-        "/cluster": {"members": [{"name": "a", "role": "leader", "state": "running"}]},
-    }
-    asked: list[str] = []
-    api: Any = SimpleNamespace(try_to_ask=answers.get, ask=lambda path, *_: asked.append(path))
-    facts: Any = SimpleNamespace(unit="patroni.service", upkeep=str(tmp_path))
-    monkeypatch.setattr(commands, "run", lambda *_: SimpleNamespace(stdout=FORKED * 20))
-    rebuild(facts, api, "c", wait_s=0.0)
-    assert asked == sent
+    (tmp_path / "PG_VERSION").write_text("17")
+    api: Any = SimpleNamespace(try_to_ask=lambda _path: status)
+    assert bool(why_beyond_repair(facts(data=str(tmp_path)), api, Donor("7", (1, 100)), 0.0)) is is_rebuilt
+
+
+def test_data_that_cannot_be_kept_is_deleted_only_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    data = tmp_path / "shop"
+    data.mkdir()
+    (data / "PG_VERSION").write_text("17")
+    monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 0)
+    with pytest.raises(quarantine.NoSpaceError):
+        set_aside(facts(data=str(data)), "it is stuck")
+    assert (data / "PG_VERSION").exists()
+    set_aside(facts(data=str(data)), "an operator asked for it", may_delete=True)
+    assert not list(tmp_path.rglob("PG_VERSION"))
+
+
+@pytest.mark.parametrize(
+    ("leader", "keys", "was_primary", "lsn"),
+    [
+        pytest.param("a", {}, True, 900, id="its lease still runs"),
+        pytest.param("", {"sync": {"leader": "a"}}, False, 900, id="it led after the snapshot"),
+        pytest.param("b", {"history": [[1, 100, ""], [2, 500, ""]]}, True, 500, id="another took over"),
+        pytest.param("b", {"history": [[1, 100, ""]]}, True, None, id="another is being promoted"),
+        pytest.param("b", {"history": [[2, 500, ""]]}, False, 0, id="a replica may be behind"),
+        pytest.param("a", {"config": {"standby_cluster": {}}}, False, 0, id="so may a standby leader"),
+    ],
+)
+def test_how_much_wal_a_returning_member_must_have(
+    leader: str, keys: dict[str, object], was_primary: bool, lsn: int | None
+) -> None:
+    texts = {name: json.dumps(value) for name, value in {"status": {"optime": 900}, **keys}.items()}
+    dcs = Keys(texts | {"leader": leader})
+    assert find_written_lsn(facts(name="a"), dcs, Control("7", 2, 200, was_primary)) == lsn

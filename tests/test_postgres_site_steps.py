@@ -34,7 +34,7 @@ class North:
         monkeypatch.setattr(site, "Dcs", lambda _: self.dcs)
         monkeypatch.setattr(site, "stop_cleanly", lambda _: self.deeds.append("stop"))
         monkeypatch.setattr(site, "stop_for_rewind", lambda _: self.deeds.append("rewind"))
-        monkeypatch.setattr(site, "move_aside", lambda _, kept, _why: self.deeds.append(kept.name.split("-")[0]))
+        monkeypatch.setattr(site, "set_aside", lambda *_: self.deeds.append("quarantine"))
 
     def has(self, config: dict[str, Any], leader: str = "b") -> None:
         self.dcs.keys = {"config": json.dumps(config), "leader": leader}
@@ -108,9 +108,9 @@ def test_a_site_takes_over_only_when_nothing_can_be_lost(
     [
         pytest.param({}, 1, [], "10.6.0.1", id="as it is"),
         pytest.param({"forks": {"2": ["1", "0/100"]}}, 2, ["rewind"], "10.6.0.1", id="after a rewind"),
-        pytest.param({"authors": {"1": "z"}}, 1, ["data.diverged"], "nobody", id="timelines collide"),
-        pytest.param({"oldest": 900}, 1, ["data.outdated"], "nobody", id="WAL is gone"),
-        pytest.param({"oldest": 900}, 2, ["data.diverged"], "nobody", id="and it may have commits of its own"),
+        pytest.param({"authors": {"1": "z"}}, 1, ["quarantine"], "nobody", id="timelines collide"),
+        pytest.param({"oldest": 900}, 1, ["quarantine"], "nobody", id="WAL is gone"),
+        pytest.param({"oldest": 900}, 2, ["quarantine"], "nobody", id="and it may have commits of its own"),
     ],
 )
 def test_a_standby_follows_the_writer_or_is_rebuilt(

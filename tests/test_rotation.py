@@ -1,6 +1,7 @@
 """A rotation: at no moment does a client show what a server refuses, and at its end nothing old is left."""
 
 import json
+import re
 from itertools import pairwise
 from pathlib import Path
 
@@ -65,7 +66,19 @@ def test_replicas_are_let_in_before_a_commit_waits_for_them(phases: list[Values]
     wanted = [roles.Role(**each) for each in json.loads(phases[2]["/etc/patroni/roles.json"])["roles"]]
     found = roles.Catalogue(False, {each.name: "" for each in wanted}, {"app": "app"}, [])
     made = [(text.split('"')[1], is_local) for text, is_local in roles.changes(wanted, found)]
-    assert made == [("replicator", True), ("rewinder", True), ("app", False), ("app-rotation", False)]
+    assert [name for name, is_local in made if not is_local] == ["app", "app-rotation"]
+    assert all(is_local for _, is_local in made[:4])
+
+
+def test_a_replica_logs_in_wherever_a_rotation_is_interrupted(phases: list[Values]) -> None:
+    """In each phase the hosts get their files in any order, and then the leader changes the roles."""
+    for before, after in pairwise(phases):
+        for client, hba, catalogue in ((after, before, before), (before, after, before), (after, after, after)):
+            logins = re.findall(r"username: (\S+)\n +password: (\S+)", client["/etc/patroni/config.yml"])
+            known = json.loads(catalogue["/etc/patroni/roles.json"])["roles"]
+            admitted = ",".join(re.findall(r"hostssl \S+ (\S+)", hba["/etc/patroni/config.yml"])).split(",")
+            assert len(logins) == 2
+            assert set(logins) <= {(role["name"], role["password"]) for role in known if role["name"] in admitted}
 
 
 def test_nothing_old_is_left_but_the_key_of_the_backups(phases: list[Values]) -> None:

@@ -54,8 +54,8 @@ def test_a_probe_reads_a_note_through_no_link(own: Path, engine: str) -> None:
     note = own / "note"
     paths = dict.fromkeys(("held", "unpatched", "bootstrap_note", "tls", "upkeep", "programs"), note)
     values = dict.fromkeys(("note", "sent", "upkeep"), note) | {"standby": "", "databases": (), "own": True}
-    names = SimpleNamespace(**paths, conninfo=str)
-    script = render(f"holdfast.components.{engine}", "probe.sh.j2", names=names, **values)
+    names = SimpleNamespace(**paths, conninfo=str, data=own, corrupt=own, dynamic=own, restart=own)
+    script = render(f"holdfast.components.{engine}", "probe.sh.j2", names=names, drift="", **values)
 
     def said() -> str:
         return subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False).stdout

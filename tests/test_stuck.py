@@ -139,10 +139,14 @@ def test_the_binlog_is_limited_by_the_disk_unless_the_user_says_otherwise() -> N
 def test_a_leader_of_postgres_steps_down_only_if_others_can_commit_without_it() -> None:
     leader = {"name": "a", "role": "leader", "state": "running"}
     b, c = ({"name": name, "role": "quorum_standby", "state": "streaming", "lag": 0} for name in "bc")
+    usual = {"synchronous_mode_strict": False}
+    assert obstacle({"members": [leader, b]}, {}, ()), "Patroni has not answered"
     strict = {"synchronous_mode_strict": True, "synchronous_node_count": 1}
-    assert obstacle({"members": [leader, b]}, {}, ()) == ""
+    assert obstacle({"members": [leader, b]}, usual, ()) == ""
     assert obstacle({"members": [leader, b, c]}, strict, ()) == ""
-    assert "paused" in obstacle({"members": [leader, b], "pause": True}, {}, ())
-    assert obstacle({"members": [leader, b, c]}, {}, ("b", "c")), "their disks are full, too"
+    assert "paused" in obstacle({"members": [leader, b], "pause": True}, usual, ())
+    assert obstacle({"members": [leader, b, c]}, usual, ("b", "c")), "their disks are full, too"
     assert obstacle({"members": [leader, b, c | {"state": "stopped"}]}, strict, ()), "b would wait for a standby"
-    assert obstacle({"members": [leader, b | {"role": "replica", "lag": 2**21}]}, {}, ()), "it would not be promoted"
+    assert obstacle({"members": [leader, b | {"role": "replica", "lag": 2**21}]}, usual, ()), (
+        "it would not be promoted"
+    )

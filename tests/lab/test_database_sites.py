@@ -107,7 +107,7 @@ SETUPS = {
         rounds=5,
         switched_s=FOLLOWS_S,
         all_writable=False,
-        set_aside=f"ls -d {DATA}.* /var/lib/postgresql/evidence/*",
+        set_aside=f"ls -d {DATA}.damaged/* /var/lib/postgresql/evidence/*",
         trace="/var/lib/postgresql/",
     ),
     GALERA: Setup(
@@ -353,7 +353,7 @@ def test_equal_timelines_are_noticed_and_copied_anew(database: Database) -> None
     cluster.ready(FOLLOWS_S)
     for host in north:
         assert database.sql("SELECT relname FROM pg_class WHERE relname LIKE 'only%'", host) == "only_south"
-        cluster.inside(host, "sh", "-c", f"ls {DATA}.diverged-*/pg_wal/{theirs}.history")
+        cluster.inside(host, "sh", "-c", f"ls {DATA}.damaged/*/*/pg_wal/{theirs}.history")
 
 
 def north_in_charge(cluster: LabCluster) -> None:

@@ -6,7 +6,8 @@ SYMPTOMS = (
     Symptom(Rank.MACHINE, r"^Journal started", "", unit="systemd-journald.service", is_host=True),
     Symptom(
         Rank.MACHINE,
-        r"[Nn]o space left on device|the disk of \S+ is full: ",
+        # Only measurements. A host that passes on another one's says whose it is.
+        r"(?:@(?P<host>[\w-]+): )?the disk of \S+ is full: |(?:stepped down|not starting yet): its disk is full",
         "the disk of {host} is full",
         "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",
     ),
@@ -27,6 +28,13 @@ SYMPTOMS = (
         r"^(?P<unit>\S+): Main process exited, code=exited, status=(?P<code>[1-9]\d*)",
         "{unit} on {host} ended with an error (exit code {code})",
         "its own last lines say why: holdfast logs --unit {unit}",
+    ),
+    Symptom(
+        Rank.PROCESS,
+        # Clients of a database or of a shared folder get this error from another host.
+        r"[Nn]o space left on device",
+        "{unit} on {host} could not write to a full disk, which may be another host's",
+        "holdfast status shows which disks are nearly full",
     ),
     Symptom(
         Rank.PROCESS,

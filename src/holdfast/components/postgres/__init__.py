@@ -6,7 +6,7 @@ from holdfast.components.postgres.build import build, declare
 from holdfast.components.postgres.faults import MILESTONES, faults
 from holdfast.components.postgres.guarantees import guarantees
 from holdfast.components.postgres.names import own_names
-from holdfast.components.postgres.operations import in_place, restore, search, survive, switchover
+from holdfast.components.postgres.operations import in_place, rebuild, restore, search, survive, switchover
 from holdfast.components.postgres.probes import irreplaceable, probes, violations, watches
 from holdfast.components.postgres.sites import forget_sites
 from holdfast.components.postgres.spec import PostgresOptions, check, outage, weaknesses
@@ -26,7 +26,11 @@ component = Component(
     build=build,
     probes=probes,
     membership=Membership(
-        data=lambda context: (own_names(context).data,), replicated=True, survive=survive, forget_sites=forget_sites
+        data=lambda context: (own_names(context).data,),
+        replicated=True,
+        rebuild=rebuild,
+        survive=survive,
+        forget_sites=forget_sites,
     ),
     rules=database_rules(
         guarantees, Rules(check=check, weaknesses=weaknesses, outage=outage, not_alone=("sync_replicas",))

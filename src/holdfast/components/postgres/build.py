@@ -4,12 +4,12 @@ import json
 from base64 import b64encode
 from typing import Any
 
+from holdfast.components.postgres.accounts import accounts, list_roles, render_drift_query
 from holdfast.components.postgres.alerts import alerts
 from holdfast.components.postgres.certificates import certificates
-from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, SLOT_LIMIT, by_effect, dynamic, max_connections
+from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, by_effect, dynamic, measured_limits
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
 from holdfast.components.postgres.names import (
-    ACCOUNT,
     CONFIGURATION,
     DATA,
     NAMESPACE,
@@ -20,6 +20,7 @@ from holdfast.components.postgres.names import (
     stand_in,
 )
 from holdfast.components.postgres.offers import offers
+from holdfast.components.postgres.service.pinned import SAFE_SESSION
 from holdfast.components.postgres.sites import SITE_MODULES, SLOTS, far_peers, site_command, site_parts
 from holdfast.components.postgres.spec import PostgresOptions
 from holdfast.model.component import Context, Declaration, Need, Peer
@@ -38,12 +39,11 @@ from holdfast.model.parts import (
     value,
 )
 from holdfast.model.programs import digest, launcher, package
-from holdfast.model.rotation import new
+from holdfast.model.rotation import Phase
 from holdfast.model.site_state import IN_CHARGE
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import program, render
 from holdfast.model.terms import ArchiveTerms, DcsTerms
-from holdfast.model.thresholds import connection_limit
 
 # What all databases of a host share: programs, and what these have in common.
 PACKAGE = "postgres_tool"
@@ -51,9 +51,9 @@ MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
     *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
-    *("former_data", "import_account", "limits", "lineage", "pinned", "replay", "survivor"),
+    *("former_data", "import_account", "limits", "lineage", "pinned", "rebuild", "replay", "survivor", "wal"),
 )
-SCRIPTS = ("check", "login", "rewind", "promoted")
+SCRIPTS = ("check", "clone", "login", "rewind", "promoted")
 
 
 def declare(spec: Spec, layer: Layer, _host: Host) -> Declaration:
@@ -119,11 +119,6 @@ def _verification(context: Context) -> tuple[str, ...]:
     return (names.script("check"), "is-valid", names.config, api_url(context), names.dynamic, names.restart)
 
 
-def accounts(context: Context) -> tuple[str, ...]:
-    """Return who has a database of his own, of the same name."""
-    return tuple(sorted({ACCOUNT, *context.accounts}))
-
-
 def _packages(context: Context) -> tuple[Package, ...]:
     names = own_names(context)
     # Patroni only recommends the client of its dcs. Both are programs in Python, which are read at the start.
@@ -138,7 +133,7 @@ def _file(path: str, template: str, *, early: bool = False, mode: int = 0o644, *
 
 
 def _scripts(context: Context) -> tuple[Part, ...]:
-    names = own_names(context)
+    names, drift = own_names(context), render_drift_query(context)
     return (
         *package(__package__, PACKAGE, (*MODULES, *(SITE_MODULES if context.spec.sites else ()))),
         launcher("postgres-tool", f"{PACKAGE}."),
@@ -149,13 +144,14 @@ def _scripts(context: Context) -> tuple[Part, ...]:
             _file(names.script(name), f"{name}.sh.j2", mode=0o755, names=names, site=context.host.site)
             for name in SCRIPTS
         ),
+        _file(names.script("drift"), "drift.sh.j2", mode=0o755, names=names, drift=drift, session=SAFE_SESSION),
         _leads(context),
     )
 
 
 def _facts(context: Context) -> dict[str, object]:
     """Return what the programs must know of a member: `service/facts.py` says what each word means."""
-    names = own_names(context)
+    names, options = own_names(context), PostgresOptions.of(context.layer)
     same = ("unit", "port", "programs", "data", "tls", "held", "bootstrap_note", "unfinished", "strict")
     return {name: getattr(names, name) for name in same} | {
         "name": context.host.name,
@@ -170,6 +166,8 @@ def _facts(context: Context) -> dict[str, object]:
         "gateway": _dcs_terms(context).gateway,
         "prefix": f"{NAMESPACE}{names.scope}/",
         "archive": getattr(_archive(context), "restore", ""),
+        "measured": measured_limits(options),
+        "socket": "" if options.fails_over_early(context.spec, context.layer.hosts) else names.socket,
     }
 
 
@@ -187,14 +185,8 @@ def _maintenance(context: Context) -> tuple[Part, ...]:
     """Return the timer and the service that run `service/maintenance.py`."""
     names = own_names(context)
     timer, schedule = f"{names.upkeep}.timer", render(__package__, "maintenance.timer.j2")
-    service = render(
-        __package__,
-        "maintenance.service.j2",
-        names=names,
-        turn=context.peers.index(context.host),
-        limit="given" if SLOT_LIMIT in PostgresOptions.of(context.layer).parameters else "measured",
-    )
-    is_due = render(__package__, "is_due.sh.j2", names=names, url=api_url(context))
+    service = render(__package__, "maintenance.service.j2", names=names, turn=context.peers.index(context.host))
+    is_due = render(__package__, "is_due.sh.j2", names=names)
     return (
         File(names.script("is-due"), is_due, mode=0o755),
         File(f"/etc/systemd/system/{names.upkeep}.service", service),
@@ -214,6 +206,11 @@ def _leads(context: Context) -> File:
         gateway=_dcs_terms(context).gateway,
         in_charge=IN_CHARGE if context.spec.sites else "",
         leader_key=b64encode(f"{NAMESPACE}{names.scope}/leader".encode()).decode(),
+        past_keys=[
+            b64encode(f"{NAMESPACE}{names.scope}/{key}".encode()).decode()
+            for key in ("status", "history", "restores")
+        ],
+        has_peers=len(context.peers) > 1,
         own_name=b64encode(context.host.name.encode()).decode(),
     )
 
@@ -243,7 +240,7 @@ def _configuration(context: Context) -> tuple[Part, ...]:
         ),
         File(names.dynamic, _json(at_once)),
         File(names.restart, _json(at_restart)),
-        File.private(names.roles, _roles(context), "postgres"),
+        File.private(names.roles, _json({"roles": list_roles(context)}), "postgres"),
         _patches(),
         systemd_drop_in(names.unit, _drop_in(context)),
     )
@@ -275,6 +272,9 @@ def _patroni(context: Context, shared: dict[str, Any]) -> str:
         initdb=INITDB,
         archive=_archive(context),
         first=shared | {"synchronous_mode": bool(shared["synchronous_mode"])},
+        # While the passwords of the roles themselves change, members log in as their stand-ins.
+        user=stand_in if context.spec.rotation is Phase.SWITCH else str,
+        stand_in=stand_in,
         replicator=value(f"{names.secrets}/replicator"),
         rewinder=value(f"{names.secrets}/rewinder"),
     )
@@ -312,22 +312,6 @@ def _clients(context: Context) -> list[str]:
     return sorted({context.host.address, *(context.spec.host(name).address for name in hosts)})
 
 
-def _roles(context: Context) -> str:
-    names, owners, rotation = own_names(context), accounts(context), context.spec.rotation
-    is_shared = len(set(context.accounts)) > 1
-    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if is_shared else -1
-    owner = {"attributes": "LOGIN", "connection_limit": limit}
-    roles = [
-        {"name": "replicator", "password": value(f"{names.secrets}/replicator"), "attributes": "LOGIN REPLICATION"},
-        {"name": "rewinder", "password": value(f"{names.secrets}/rewinder"), "attributes": "LOGIN"},
-        *({"name": each, "password": value(f"{names.secrets}/{each}"), "database": each, **owner} for each in owners),
-    ]
-    for each in owners if rotation.overlaps else ():
-        password = value(new(f"{names.secrets}/{each}"))
-        roles.append({"name": stand_in(each), "password": password, "acts_as": each, **owner})
-    return _json({"roles": roles})
-
-
 def _extensions(context: Context) -> tuple[Part, ...]:
     """Return the list of extensions, and the step that creates them; nothing without any."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
@@ -355,7 +339,7 @@ def _of_layer(context: Context) -> str:
 def _steps(context: Context) -> tuple[Part, ...]:
     names, url = own_names(context), api_url(context)
     check, settings, roles = names.script("check"), names.program("dynamic_config"), names.program("roles")
-    own = _of_layer(context)
+    own, drift = _of_layer(context), names.script("drift")
     return (
         Step(
             f"shared configuration{own}",
@@ -373,4 +357,5 @@ def _steps(context: Context) -> tuple[Part, ...]:
         Step(
             f"roles and database{own}", (*roles, "apply", names.roles), (*roles, "check", names.roles), timeout_s=90.0
         ),
+        Step(f"undo manual settings and privileges{own}", (drift, "undo"), (drift, "check")),
     )

@@ -66,7 +66,7 @@ _PARAMETERS: Mapping[str, str] = {
     "max_standby_archive_delay": "3s",
     # A forgotten transaction keeps its locks, and dead rows in all tables. pg_dump switches this off for itself.
     "idle_in_transaction_session_timeout": "10min",
-    # One query must not fill the disk.
+    # One query must not fill the disk. postgres-upkeep lowers this where little is free.
     "temp_file_limit": "5GB",
     # Short crash recovery.
     "checkpoint_timeout": "5min",
@@ -113,9 +113,9 @@ def dynamic(
         "postgresql": {
             "use_pg_rewind": True,
             "use_slots": True,
-            # An old leader that can neither follow nor be rewound is rebuilt: nobody has to be called.
-            "remove_data_directory_on_rewind_failure": True,
-            "remove_data_directory_on_diverged_timelines": True,
+            # Patroni would keep nothing. postgres-rewind moves such data into the quarantine instead.
+            "remove_data_directory_on_rewind_failure": False,
+            "remove_data_directory_on_diverged_timelines": False,
             "parameters": _parameters(options, hosts, tls, archive),
             # A replica that was away for long finds there what the leader no longer has.
             **({"recovery_conf": {"restore_command": archive.fetch}} if archive else {}),
@@ -132,6 +132,12 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
     kept = {"archive_mode": "on", "archive_command": archive.push, "archive_timeout": "30s"} if archive else {}
     needed = parameters_for(options.extensions, given)
     return {**_PARAMETERS, **certificate, **following, **kept, **given, **needed}
+
+
+def measured_limits(options: PostgresOptions) -> list[str]:
+    """Return the parameters that follow each member's free disk space, because the cluster file does not set them."""
+    given = {name.lower() for name in options.parameters}
+    return [name for name in (SLOT_LIMIT, "temp_file_limit") if name not in given]
 
 
 def max_connections(options: PostgresOptions) -> int:

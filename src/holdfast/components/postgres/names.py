@@ -110,6 +110,16 @@ class Names:
         return f"/run/{self.runtime}/unpatched.json"
 
     @property
+    def guarded(self) -> str:
+        """Exists while the running Patroni has the patch that guards an election in an empty dcs."""
+        return f"/run/{self.runtime}/guarded"
+
+    @property
+    def corrupt(self) -> str:
+        """Exists from a checksum failure until the member gets new data."""
+        return f"{self.data}.corrupt"
+
+    @property
     def unfinished(self) -> str:
         """Exists until that member's bootstrap has ended."""
         return f"{self.data}.unfinished"

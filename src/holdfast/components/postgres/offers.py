@@ -30,8 +30,8 @@ def _sql(names: Names, options: PostgresOptions) -> SqlTerms:
         # Said when the database itself has just answered; Patroni's word outlives a dying database by half a second.
         leader=HttpCheck(names.api_port, "/primary", says='"xlog": {"location"'),
         # Whoever is further behind serves no reads: a second or less of an import. Patroni compares with what the
-        # leader said last, within the last second.
-        replica=HttpCheck(names.api_port, "/replica?lag=16MB", "OPTIONS"),
+        # leader said last, within the last second. `service/sitecustomize.py` sets the tag.
+        replica=HttpCheck(names.api_port, "/replica?lag=16MB&tag_readable=true", "OPTIONS"),
         account=ACCOUNT,
         secrets=names.secrets,
         dialect=DIALECT,

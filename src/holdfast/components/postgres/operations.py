@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.components.databases import restored_first
-from holdfast.components.postgres.names import own_names
+from holdfast.components.postgres.names import AS_POSTGRES, own_names
 from holdfast.components.postgres.service.limits import LIMITS
 from holdfast.model.component import Context
 from holdfast.model.member import Member
@@ -34,6 +34,13 @@ def switchover(context: Context, to_host: str) -> Task:
         pending=leaves(context.member, "leader"),
         timeout_s=180.0,
     )
+
+
+def rebuild(context: Context) -> tuple[str, ...]:
+    """Return the command that has a member cloned again. It starts Patroni, in case somebody has stopped that."""
+    names = own_names(context)
+    set_aside = (*AS_POSTGRES, *names.program("rebuild"), "requested")
+    return ("sh", "-c", '"$@" && systemctl start --no-block "$0"', names.unit, *set_aside)
 
 
 def in_place(diffs: str) -> str:

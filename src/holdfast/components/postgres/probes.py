@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from functools import partial
 
+from holdfast.components.postgres.accounts import render_drift_query
 from holdfast.components.postgres.names import AS_POSTGRES, api_url, own_names
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.component import Context
@@ -23,9 +24,10 @@ def probes(context: Context) -> tuple[Probe, ...]:
     """Ask this member for its own state, for its view of the cluster, and for what keeps it from following."""
     # The text itself travels: a file would be missing on servers that an older version has set up.
     names = own_names(context)
-    script = render(__package__, "probe.sh.j2", names=names)
+    script = render(__package__, "probe.sh.j2", names=names, drift=render_drift_query(context))
     argv = ("sh", "-c", script, "postgres-probe", api_url(context), names.data)
-    read = partial(read_postgres, patronictl=names.patronictl)
+    rebuild = f"holdfast replace {context.host.name} --layer {context.layer.name}"
+    read = partial(read_postgres, patronictl=names.patronictl, rebuild=rebuild)
     return (Probe("postgres", argv, read, units=(names.unit, *((names.guard,) if context.peers[1:] else ()))),)
 
 

@@ -12,13 +12,14 @@ _UNLOGGED = (
     "unlogged tables are on no replica and in no backup, and a switchover empties them; SELECT relname FROM pg_class "
     "WHERE relpersistence = 'u' finds them, and ALTER TABLE … SET LOGGED keeps their rows"
 )
+_CORRUPT = "its data is corrupt: a page failed its checksum"
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
 
 
-def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
+def read_postgres(output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast replace") -> Reading:
     """Read the answers, one JSON object a line: the member, the cluster, what is in the way (if anything is).
 
-    ``patronictl``: how operators call it.
+    ``patronictl``: how operators call it. ``rebuild``: the command that rebuilds this member.
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
@@ -36,12 +37,22 @@ def read_postgres(output: Output, patronictl: str = "patronictl") -> Reading:
         reason,
         _facts(own, cluster) | _shares(hindrance),
         warnings=by_code(_warnings(own, hindrance)),
-        remedy=_remedy(own, hindrance, patronictl) if reason else "",
+        remedy=_remedy(own, hindrance, patronictl, rebuild) if reason else "",
     )
 
 
 def _warnings(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> Iterator[Warned]:
     yield from ((Code.ENGINE_PATCH_SKIPPED, _UNPATCHED + each) for each in hindrance.get("unpatched", ()))
+    if hindrance.get("is_corrupt"):
+        yield Code.DATA_CORRUPT, _CORRUPT
+    if folder := hindrance.get("quarantine"):
+        yield Code.DATA_QUARANTINED, f"its data from before a rebuild is in {folder}: delete that to free the space"
+    settings = [*hindrance.get("drift of unsafe", ()), *hindrance.get("drift of settings", ())]
+    if edited := hindrance.get("edited"):
+        settings.append(f"Patroni's configuration differs in {', '.join(edited)}")
+    for code, changes in ((Code.SETTINGS_DRIFT, settings), (Code.ACCOUNTS_DRIFT, hindrance.get("drift of accounts"))):
+        if changes:
+            yield code, f"not as in the cluster file: {'; '.join(changes)}. Run {APPLY}"
     if hindrance.get("has_unlogged") and _role(own) == "leader":
         yield Code.TABLE_UNLOGGED, _UNLOGGED
     if names := ", ".join(hindrance.get("unavailable", ())):
@@ -61,16 +72,20 @@ def _held(answer: Mapping[str, Any]) -> Reading:
     return Reading(State.DOWN, reason=f"stopped until {until}{lacking}", facts=facts, remedy=remedy)
 
 
-def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str) -> str:
+def _remedy(own: Mapping[str, Any], hindrance: Mapping[str, Any], patronictl: str, rebuild: str) -> str:
     """Say what helps, where the machine's difference from the design is not the cause."""
     if own.get("pause"):
         return f"holdfast exec HOST -- {patronictl} resume, with any database host that is up"
-    if own.get("pending_restart"):
+    if hindrance.get("is_corrupt"):
+        return f"{rebuild} copies it from a sound member; if there is none, holdfast restore"
+    if own.get("pending_restart") or hindrance.get("drift of unsafe"):
         return APPLY
+    if hindrance.get("lacks_safety_patch"):
+        return "go back to the previous version of Patroni, or update Holdfast and apply"
     if pid := hindrance.get("pid"):
         return f"replay goes on when that transaction ends; on that host, select pg_terminate_backend({pid}) ends it"
     if _role(own) == "replica" and own.get("replication_state") != "streaming":
-        return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' on that host says why"
+        return "it recovers by itself, or is rebuilt; if not, journalctl -u 'patroni*' -u 'postgres-upkeep*' says why"
     return ""
 
 
@@ -106,7 +121,11 @@ def _judge(own: Mapping[str, Any], cluster: Mapping[str, Any], hindrance: Mappin
 
 
 def _complaints(own: Mapping[str, Any], cluster: Mapping[str, Any], hindrance: Mapping[str, Any]) -> tuple[str, ...]:
+    unsafe = ", ".join(hindrance.get("drift of unsafe", ()))
     return (
+        _CORRUPT if hindrance.get("is_corrupt") else "",
+        f"data is at risk: {unsafe}" if unsafe else "",
+        "Patroni runs without a patch that protects data" if hindrance.get("lacks_safety_patch") else "",
         "paused: automatic failover is switched off" if own.get("pause") else "",
         "the cluster has no leader" if own.get("cluster_unlocked") else "",
         "the dcs is lost, the leader goes on by failsafe" if own.get("failsafe_mode_is_active") else "",

@@ -4,6 +4,13 @@ from holdfast.model.diagnosis import Rank, Symptom
 
 SYMPTOMS = (
     Symptom(
+        Rank.MACHINE,
+        # From the beginning of the line: clients on other hosts log the same error.
+        r"^\[\d+\] (?:\S+ \S+ )?(?:ERROR|FATAL|PANIC):  could not .*: No space left on device",
+        "the disk of {host} is full",
+        "find what grows: du -xh --max-depth=3 / | sort -h | tail; holdfast apply makes room first",
+    ),
+    Symptom(
         Rank.PROCESS,
         r"server process \(PID \d+\) was terminated by signal 9",
         "a session of PostgreSQL on {host} was killed, so it ended all others and restarted",

@@ -17,6 +17,8 @@ class Facts:
     runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of its members, the nearest first; the
     database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without backups.
     ``roles``: the file with the roles and their passwords. ``members``: the API of each one at this site.
+    ``measured``: the parameters that follow the free disk space. ``socket``: where `guard.py` checks that the
+    postmaster answers; "" if early failover does that.
 
     Marker files: ``held`` says why this member waits during a restore, ``bootstrap_note`` how far the bootstrap of a
     new cluster is. ``unfinished`` exists until that has ended. ``strict`` exists while a restore has switched
@@ -44,6 +46,18 @@ class Facts:
     archive: str
     roles: str
     members: dict[str, str] = field(default_factory=dict)
+    measured: list[str] = field(default_factory=list)
+    socket: str = ""
+
+    @property
+    def corrupt(self) -> Path:
+        """A file that exists from a checksum failure until this member gets new data."""
+        return Path(f"{self.data}.corrupt")
+
+    @property
+    def rebuild_reason(self) -> Path:
+        """A file that tells `status` why this member is being rebuilt."""
+        return Path(self.upkeep, "reason")
 
     @property
     def archived(self) -> Path:

@@ -61,6 +61,16 @@ def leads(member: Json) -> bool:
     return (member["role"], member["state"]) in (("leader", "running"), ("standby_leader", "streaming"))
 
 
+def follows(status: Json) -> bool:
+    """Tell from a member's own status whether it needs no help: it leads, or streams from the leader."""
+    return status.get("role") in ("primary", "master") or status.get("replication_state") == "streaming"
+
+
+def is_corrupt(member: Json) -> bool:
+    """Tell whether a member has had a checksum failure."""
+    return bool(member.get("tags", {}).get("corrupt"))
+
+
 def is_running(api: Api) -> bool:
     """Tell whether PostgreSQL runs on the host of the API."""
     return api.try_to_ask("/patroni").get("state") in ("running", "streaming")

@@ -12,7 +12,7 @@ from holdfast.host.errors import Failed
 
 from .facts import Facts
 from .heartbeat import start_of
-from .roles import read_roles
+from .roles import login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, psql
 
 # For one segment: from a distant repository, behind the requests of other members, and over a slow link.
@@ -44,14 +44,6 @@ def offer(facts: Facts, fetch: str) -> None:
     """Create the function by which this leader serves segments; ``fetch``: its restore_command. Raises Failed."""
     body = BODY.format(fetch=fetch.replace("%p", FETCHED), path=FETCHED)
     member_sql(facts, OFFER, COMMAND_TIMEOUT_S, body=body)
-
-
-def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
-    """Return the connection string and the environment by which a role reaches a member of the other site."""
-    password = next(each.password for each in read_roles(facts.roles) if each.name == role)
-    server = f"host={address} port={facts.port} dbname=postgres user={role} connect_timeout=10"
-    tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
-    return f"{server} {tls}", {"PGPASSWORD": password}
 
 
 def is_complete_here(facts: Facts, name: str) -> bool:

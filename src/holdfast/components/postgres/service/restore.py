@@ -126,6 +126,7 @@ def restore(facts: Facts, dcs: Dcs, note: RestoreNote) -> None:
             raise Failed(f"{error}; {try_roll_back(facts, dcs, note)}") from error
         # No rollback from here on: a write that got no answer may have been made, and this member may lead already.
         dcs.change(keys, delete=OUTDATED)
+        files.remove(facts.corrupt)
     leader = wait_until("a leader with the restored data", dcs.leader, LEADER_TIMEOUT_S)
     print(f"{leader} leads with the restored data; the others follow", flush=True)
     if leader == facts.name:

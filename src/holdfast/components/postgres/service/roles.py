@@ -3,7 +3,7 @@
 The leader makes them, replicas receive them. Passwords leave this process only as SCRAM verifiers, so neither the
 server nor its log nor the process list ever sees one.
 
-A role has one password. While that is replaced, applications log in as a stand-in whose sessions act as the role.
+A role has one password. While that is replaced, its clients log in as a stand-in whose sessions act as the role.
 """
 
 import base64
@@ -78,6 +78,16 @@ class Catalogue:
 def read_roles(path: str) -> list[Role]:
     """Return the roles in a file. Raises OSError, Malformed."""
     return records.read(dict[str, list[Role]], Path(path))["roles"]
+
+
+def login(facts: Facts, address: str, role: str) -> tuple[str, dict[str, str]]:
+    """Return the connection string and the environment by which a role reaches another member."""
+    passwords = {known.name: known.password for known in read_roles(facts.roles)}
+    # In that phase of a rotation, the role itself may still have the old password.
+    user = role + STAND_IN if passwords.get(role + STAND_IN) == passwords[role] else role
+    server = f"host={address} port={facts.port} dbname=postgres user={user} connect_timeout=10"
+    tls = f"sslmode=verify-full sslrootcert={facts.tls}/ca.crt keepalives_idle=10 keepalives_interval=5"
+    return f"{server} {tls}", {"PGPASSWORD": passwords[role]}
 
 
 def sql(facts: Facts, text: str, options: str = "") -> str:
@@ -156,10 +166,10 @@ def acting_as(stand_in: str, owner: str) -> str:
         ALTER ROLE {name(stand_in)} SET role = {literal(owner)};"""  # noqa: S608
 
 
-def removal(owner: str) -> str:
+def removal(owner: str, found: Catalogue) -> str:
     """Return what removes the stand-in of an owner, and ends its sessions."""
     role = owner + STAND_IN
-    return f"""\\connect {name(owner)}
+    return f"""\\connect {name(owner if owner in found.owners else "postgres")}
         SET search_path = pg_catalog;
         SET ROLE NONE;
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {literal(role)};
@@ -196,11 +206,14 @@ def statements(role: Role, found: Catalogue) -> list[str]:
 def changes(roles: Sequence[Role], found: Catalogue) -> list[tuple[str, bool]]:
     """Return all statements that are due, each with whether it must commit without a replica.
 
-    Replicas log in by the roles that have no database. After a failover in a rotation they may know only the new
-    password, and a commit that waited for them would never let them in.
+    Replicas log in by the roles that have no database. If such a role is missing or has another password, as after a
+    restore, a commit that waited for them would never let them in.
     """
-    made = [(text, not (role.database or role.acts_as)) for role in roles for text in statements(role, found)]
-    return made + [(removal(owner), False) for owner in retired(roles, found)]
+    owners = {role.name for role in roles if role.database}
+    made = [
+        (text, not (role.database or role.acts_as in owners)) for role in roles for text in statements(role, found)
+    ]
+    return made + [(removal(owner, found), False) for owner in retired(roles, found)]
 
 
 def apply(facts: Facts, roles: Sequence[Role], alone: bool = False) -> None:

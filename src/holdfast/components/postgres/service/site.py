@@ -8,8 +8,6 @@ fetch NAME PATH  for PostgreSQL: gets a WAL segment that the other site has only
 
 import json
 import os
-import shutil
-import signal
 import sys
 import time
 from contextlib import suppress
@@ -29,7 +27,8 @@ from .dynamic_config import STANDBY, Config, read, without
 from .facts import Facts, read_facts
 from .heartbeat import SEGMENT, SLOT, beat, start_of
 from .patroni_api import LOOP_RUN_S, WAKE_UP, Api
-from .postmaster import PID_LINE, pid_file_number, pidfd
+from .rebuild import set_aside
+from .roles import login
 from .sessions import COMMAND_TIMEOUT_S, member_sql, run
 from .switchover import FAST_STOP_TIMEOUT_S
 
@@ -139,22 +138,15 @@ def stop_server(facts: Facts, waiting: str) -> None:
 def can_follow(member: Member, own: Report, writer: Report) -> bool:
     """Tell whether this member can follow a writer, even by its archive or a rewind; if not, have it rebuilt."""
     facts = member.facts
-    outdated = Path(f"{facts.data}.outdated")
     if standby.history(own).system != standby.history(writer).system:
         raise Failed("the other site has a different database, perhaps an empty one: this site keeps its data")
-    diverged = Path(f"{facts.data}.diverged-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}")
     if timeline := standby.collision(own, writer):
-        move_aside(facts, diverged, f"both sites have written a timeline {timeline}")
+        set_aside(facts, f"both sites have written a timeline {timeline}")
         return False
     catches_up = member.fetch_far and member.catch_up.goes_on(own, writer, time.monotonic())
     if standby.lacks_wal(own, writer) and not catches_up:
-        shutil.rmtree(outdated, ignore_errors=True)
-        # On another timeline it may have commits that nobody else has.
-        kept = outdated if own.position[0] == writer.position[0] else diverged
-        move_aside(facts, kept, "the other site no longer has the WAL that it needs")
+        set_aside(facts, "the other site no longer has the WAL that it needs")
         return False
-    if own.follows:
-        shutil.rmtree(outdated, ignore_errors=True)
     return True
 
 
@@ -163,16 +155,6 @@ def stop_for_rewind(facts: Facts) -> None:
     if time.time() - Path(facts.data, "postmaster.opts").stat().st_mtime > REWIND_AFTER_S:
         print("this member has WAL that the other site lacks: stopping it for a rewind")
         stop_server(facts, "--no-wait")
-
-
-def move_aside(facts: Facts, kept: Path, why: str) -> None:
-    """Move the data directory to ``kept``, and kill its server. Patroni then finds no data, and asks for a clone."""
-    data = Path(facts.data)
-    postmaster = pidfd(pid_file_number(data, PID_LINE), data)
-    files.move(data, kept)
-    signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
-    os.close(postmaster)
-    print(f"rebuilding this member, as {why}; its old data is in {kept}")
 
 
 def reconcile(member: Member, view: SiteView, waited_s: float) -> bool:
@@ -234,8 +216,9 @@ def clone(member: Member) -> None:
             break
         if writer := standby.writer(view.term, view.reports(member.layer, member.far)):
             configure(member, Dcs(facts).texts(CONFIG).get(CONFIG, ""), source(member, writer))
-            session, environment = remote_archive.login(facts, member.far[writer], "replicator")
+            session, environment = login(facts, member.far[writer], "replicator")
             argv = [f"{facts.programs}/pg_basebackup", "--checkpoint=fast", "-D", facts.data, "-d", session]
+            files.remove(facts.corrupt)
             os.execve(argv[0], argv, environment)  # noqa: S606
     raise Failed("this site is in charge: its members copy from their own leader")
 

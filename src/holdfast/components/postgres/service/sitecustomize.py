@@ -1,7 +1,9 @@
 """Patches to Patroni. Python loads this module before Patroni, and before nothing that Patroni starts.
 
 They rely on Patroni's private names, and an update may change those. So each first checks what it replaces and reads.
-A patch that does not fit is left out: Patroni starts without it, and `holdfast status` says what is lost.
+A patch that does not fit is left out: Patroni starts without it, and `holdfast status` says what is lost. Without
+one of `SAFETY_PATCHES` the member is degraded, which stops patching, and what the patch guards is refused: a
+promotion in an empty dcs by postgres-leads, and reads by the routers.
 """
 
 import inspect
@@ -147,6 +149,7 @@ def guard_first_election() -> None:
         return bool(is_healthiest(self))
 
     ha.is_healthiest_node = is_healthiest_node
+    Path(os.environ["GUARDED_FILE"]).touch()
 
 
 def why_not_first(client: Any, facts: dict[str, Any]) -> str:
@@ -168,29 +171,60 @@ def why_not_first(client: Any, facts: dict[str, Any]) -> str:
     return next((f"{name} is ahead" for name, each in positions.items() if each > own), "")
 
 
+def tag_member() -> None:
+    """Have each request for the status update this member's tags, which Patroni otherwise takes from its file.
+
+    ``readable``: routers may send reads. That takes a replica which has caught up since it started: a disk snapshot
+    of last week can be within the permitted lag. A ``corrupt`` member loses every tie in an election. It must still
+    vote, and win if it alone has the last commits, so it does not get ``nofailover``.
+    """
+    handler = import_module("patroni.api").RestApiHandler
+    expect(handler, "get_postgresql_status", "retry", uses=("server", "patroni", "dcs", "cluster"))
+    expect(handler, "do_GET", "write_status_code_only", uses=("get_postgresql_status", "tags", "status", "last_lsn"))
+    mark = Path(json.loads(Path(os.environ["FACTS_FILE"]).read_text())["data"] + ".corrupt")
+    get_status, caught_up_start = handler.get_postgresql_status, object()
+
+    def get_postgresql_status(self: Any, retry: bool = False) -> Any:
+        nonlocal caught_up_start
+        status, patroni = get_status(self, retry), self.server.patroni
+        start, cluster, is_corrupt = status.get("postmaster_start_time"), patroni.dcs.cluster, mark.exists()
+        is_streaming = status.get("replication_state") == "streaming"
+        if is_streaming and cluster and 0 < cluster.status.last_lsn <= status["xlog"]["replayed_location"]:
+            caught_up_start = start
+        is_readable = start == caught_up_start and not is_corrupt
+        patroni.tags.update(readable=is_readable, corrupt=is_corrupt, failover_priority=1 if is_corrupt else 2)
+        return status
+
+    handler.get_postgresql_status = get_postgresql_status
+
+
 # Each patch, and what is lost without it.
 PATCHES: dict[Callable[[], None], str] = {
     answer_at_once: "health checks and elections take 40 ms longer per request",
     skip_dcs_version: "a new cluster cannot start until every dcs member has been up once",
     reload_certificates: "its API may need a restart to use new certificates",
     accept_new_dcs: "it may need a restart if the dcs loses all its data",
-    guard_first_election: "a replica that lacks commits may be elected if the dcs loses all its data",
+    guard_first_election: "this member is not promoted if the dcs loses all its data",
+    tag_member: "this member serves no reads as a replica, and others cannot tell if it is corrupt",
 }
+SAFETY_PATCHES = (guard_first_election, tag_member)
 
 
 def apply_patches() -> None:
     """Apply each patch that fits, and report the others to the journal and to the probe."""
-    lost = []
+    lost, is_unsafe = [], False
     for patch, loss in PATCHES.items():
         try:
             patch()
         except Exception as error:
+            is_unsafe |= patch in SAFETY_PATCHES
             lost.append(f"{loss} ({error})")
             print(f"WARNING: Holdfast's patch {patch.__name__} does not fit: {lost[-1]}", file=sys.stderr)
     if lost:
         # In the unit's runtime directory, so it is gone when Patroni stops.
         with suppress(KeyError, OSError):
-            Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps({"unpatched": lost}) + "\n")
+            report = {"unpatched": lost, "lacks_safety_patch": is_unsafe}
+            Path(os.environ["UNPATCHED_FILE"]).write_text(json.dumps(report) + "\n")
 
 
 os.environ.pop("PYTHONPATH", None)

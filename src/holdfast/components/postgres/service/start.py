@@ -7,7 +7,8 @@
 4. Waits during a restore, so that no member starts with the data that is being replaced. Then removes the data
    that the restore has set aside, or puts it back.
 5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
-6. Right after the first, waits while the disk is full: a rewind would fail, and Patroni would delete the data.
+6. Right after the first, waits while the disk is full: a rewind would fail.
+7. Holds back a former leader whose disk has gone back in time, until another member leads. Then it is rebuilt.
 """
 
 import json
@@ -24,8 +25,8 @@ from holdfast.host import disks, files, peers
 from holdfast.host.dcs import DcsError
 from holdfast.host.waiting import holds_within, polls
 
-from . import former_data
-from .dcs import INITIALIZE, RESTORE, Dcs
+from . import former_data, wal
+from .dcs import CONFIG, INITIALIZE, LEADER, RESTORE, Dcs
 from .facts import Facts, read_facts
 from .postmaster import remove_stale_pid_file
 
@@ -34,6 +35,8 @@ TIMEOUT_S = 25.0
 # For this long only the nearest dcs member is asked.
 NEAREST_ONLY_S = 8.0
 REQUEST_TIMEOUT_S = 1.5
+# A new leader has written the history of its timeline within this time.
+HISTORY_TIMEOUT_S = 5.0
 
 
 def first_that_answers(endpoints: Sequence[str], context: ssl.SSLContext) -> str | None:
@@ -67,8 +70,43 @@ def disable_interrupted_rewind(data: Path) -> None:
     mark, control = Path(f"{data}.rewinding"), data / "global" / "pg_control"
     if mark.exists() and control.exists() and not (data / "postmaster.opts").exists():
         print(f"a rewind was interrupted: moving {control} away, so that this member is rebuilt")
-        files.move(control, control.with_suffix(".half-rewound"))
+        files.move(control, control.with_suffix(".disabled"))
     files.remove(mark)
+
+
+def find_written_lsn(facts: Facts, dcs: Dcs, control: wal.Control) -> int | None:
+    """Return how far the dcs knows that this member has flushed WAL as a leader. Raises DcsError.
+
+    0 if it knows nothing of that; None if a successor has yet to say where it took over.
+    """
+    texts = dcs.texts(CONFIG, LEADER, "sync", "status", "history")
+    leader = texts.pop(LEADER, "")
+    keys = {name: json.loads(text) for name, text in texts.items() if text}
+    if "standby_cluster" in keys.get(CONFIG, {}):
+        return 0
+    if (leader or keys.get("sync", {}).get("leader")) == facts.name:
+        return int(keys.get("status", {}).get("optime", 0))
+    forks: dict[int, int] = {timeline: lsn for timeline, lsn, *_ in keys.get("history", ())}
+    return forks.get(control.timeline, None if leader else 0) if control.was_primary else 0
+
+
+def disable_reverted_leader(facts: Facts, dcs: Dcs) -> None:
+    """Disable data that lacks WAL which it once had; exit while no other member leads. Raises DcsError, Failed.
+
+    Crash recovery would write other WAL in the place of the lost one. The member could then win an election with it,
+    or follow the next leader without the rows in between.
+    """
+    data = Path(facts.data)
+    if len(facts.members) < 2 or (data / "postmaster.pid").exists() or not (control := wal.read_control(facts)):
+        return
+    holds_within(lambda: find_written_lsn(facts, dcs, control) is not None, HISTORY_TIMEOUT_S)
+    if not wal.ends_before(facts, control, find_written_lsn(facts, dcs, control) or 0):
+        return
+    print("this member lacks WAL that it wrote as the leader: its disk has gone back in time", flush=True)
+    dcs.remove_if(LEADER, facts.name)
+    if not holds_within(lambda: dcs.leader() not in ("", facts.name), HISTORY_TIMEOUT_S):
+        sys.exit("not starting until another member leads; if none is elected, see holdfast runbook")
+    files.move(data / "global/pg_control", data / "global/pg_control.disabled")
 
 
 def hold(facts: Facts, dcs: Dcs, until: float) -> None:
@@ -126,6 +164,7 @@ def main(path: str, variable: str, *endpoints: str) -> None:
     hold(facts, dcs, until)
     former_data.settle(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
+    disable_reverted_leader(facts, dcs)
     Path(facts.run, "environment").write_text(f"{variable}={','.join(order)}\n")
 
 

@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import holds_within, wait_until
 
 from .facts import Facts, read_facts
-from .patroni_api import LOOP_RUN_S, WAKE_UP, Api, Json, explained, leader_of, members
+from .patroni_api import LOOP_RUN_S, WAKE_UP, Api, Json, explained, is_corrupt, leader_of, members
 from .postmaster import PID_LINE, PORT_LINE, is_stopping, pid_file_number, pidfd
 from .sessions import member_sql
 
@@ -182,7 +182,10 @@ def best_candidate(api: Api, own: str) -> str:
     fit = [each for each in api.ask("/cluster")["members"] if each["name"] != own and each["state"] == "streaming"]
     if not fit:
         raise Failed("no replica is streaming: nobody can take over")
-    return str(min(fit, key=lambda each: (each["role"] == "replica", each.get("lag", 0), each["name"]))["name"])
+    sound = [member for member in fit if not is_corrupt(member)]
+    return str(
+        min(sound or fit, key=lambda each: (each["role"] == "replica", each.get("lag", 0), each["name"]))["name"]
+    )
 
 
 def has_moved(api: Api, own: str) -> bool:

@@ -41,7 +41,7 @@ etcd3:
 bootstrap:
   # Until the whole of dynamic.json is set, right after the first start. (Patroni takes synchronous_mode quorum, but
   # --validate-config of 4.0 knows only on and off here.)
-  dcs: {"failsafe_mode": true, "loop_wait": 1, "maximum_lag_on_failover": 1048576, "postgresql": {"parameters": {"checkpoint_completion_target": "0.9", "checkpoint_timeout": "5min", "client_connection_check_interval": "5s", "effective_cache_size": "1GB", "hot_standby": "on", "hot_standby_feedback": "on", "idle_in_transaction_session_timeout": "10min", "log_destination": "stderr", "log_line_prefix": "[%p] %q%u@%d %h ", "log_lock_waits": "on", "log_timezone": "UTC", "logging_collector": "off", "max_connections": "200", "max_replication_slots": "16", "max_slot_wal_keep_size": "1GB", "max_standby_archive_delay": "3s", "max_standby_streaming_delay": "3s", "max_wal_senders": "16", "max_wal_size": "2GB", "password_encryption": "scram-sha-256", "random_page_cost": "1.1", "shared_buffers": "256MB", "ssl": "on", "ssl_cert_file": "/etc/patroni/tls/host.crt", "ssl_key_file": "/etc/patroni/tls/host.key", "ssl_min_protocol_version": "TLSv1.2", "tcp_keepalives_count": "3", "tcp_keepalives_idle": "5", "tcp_keepalives_interval": "3", "tcp_user_timeout": "10s", "temp_file_limit": "5GB", "timezone": "UTC", "unix_socket_directories": "/var/run/postgresql", "wal_keep_size": "512MB", "wal_level": "replica", "wal_log_hints": "on", "wal_receiver_status_interval": "1s", "wal_receiver_timeout": "5s", "wal_retrieve_retry_interval": "1s", "wal_sender_timeout": "5s"}, "remove_data_directory_on_diverged_timelines": true, "remove_data_directory_on_rewind_failure": true, "use_pg_rewind": true, "use_slots": true}, "primary_start_timeout": 0, "primary_stop_timeout": 10, "retry_timeout": 5, "synchronous_mode": true, "synchronous_mode_strict": false, "synchronous_node_count": 1, "ttl": 20}
+  dcs: {"failsafe_mode": true, "loop_wait": 1, "maximum_lag_on_failover": 1048576, "postgresql": {"parameters": {"checkpoint_completion_target": "0.9", "checkpoint_timeout": "5min", "client_connection_check_interval": "5s", "effective_cache_size": "1GB", "hot_standby": "on", "hot_standby_feedback": "on", "idle_in_transaction_session_timeout": "10min", "log_destination": "stderr", "log_line_prefix": "[%p] %q%u@%d %h ", "log_lock_waits": "on", "log_timezone": "UTC", "logging_collector": "off", "max_connections": "200", "max_replication_slots": "16", "max_slot_wal_keep_size": "1GB", "max_standby_archive_delay": "3s", "max_standby_streaming_delay": "3s", "max_wal_senders": "16", "max_wal_size": "2GB", "password_encryption": "scram-sha-256", "random_page_cost": "1.1", "shared_buffers": "256MB", "ssl": "on", "ssl_cert_file": "/etc/patroni/tls/host.crt", "ssl_key_file": "/etc/patroni/tls/host.key", "ssl_min_protocol_version": "TLSv1.2", "tcp_keepalives_count": "3", "tcp_keepalives_idle": "5", "tcp_keepalives_interval": "3", "tcp_user_timeout": "10s", "temp_file_limit": "5GB", "timezone": "UTC", "unix_socket_directories": "/var/run/postgresql", "wal_keep_size": "512MB", "wal_level": "replica", "wal_log_hints": "on", "wal_receiver_status_interval": "1s", "wal_receiver_timeout": "5s", "wal_retrieve_retry_interval": "1s", "wal_sender_timeout": "5s"}, "remove_data_directory_on_diverged_timelines": false, "remove_data_directory_on_rewind_failure": false, "use_pg_rewind": true, "use_slots": true}, "primary_start_timeout": 0, "primary_stop_timeout": 10, "retry_timeout": 5, "synchronous_mode": true, "synchronous_mode_strict": false, "synchronous_node_count": 1, "ttl": 20}
   initdb:
   - encoding=UTF8
   - locale-provider=builtin
@@ -57,6 +57,7 @@ postgresql:
   connect_address: 10.77.0.11:5432
   bin_dir: /usr/lib/postgresql/17/bin
   bin_name:
+    pg_basebackup: /usr/local/lib/holdfast/postgres-clone
     # Keeps what would be lost by it first.
     pg_rewind: /usr/local/lib/holdfast/postgres-rewind
   data_dir: /var/lib/postgresql/17/shop
@@ -85,21 +86,23 @@ postgresql:
   - local all postgres peer
   # Patroni asks its own PostgreSQL for the timeline, three or four times in an election: a password costs each of these
   # logins 4096 rounds of SCRAM at both ends, the socket tells who it is for nothing.
-  - local replication replicator peer map=patroni
+  - local replication replicator,replicator-rotation peer map=patroni
   # What the server's own user does with the data of others, it does with their rights, not as the superuser.
   - local all all peer map=owners
-  - hostssl replication replicator 10.77.0.11/32 scram-sha-256
-  - hostssl postgres rewinder 10.77.0.11/32 scram-sha-256
-  - hostssl replication replicator 10.77.0.12/32 scram-sha-256
-  - hostssl postgres rewinder 10.77.0.12/32 scram-sha-256
-  - hostssl replication replicator 10.77.0.13/32 scram-sha-256
-  - hostssl postgres rewinder 10.77.0.13/32 scram-sha-256
+  # The stand-ins exist only during a rotation. They are always listed, as a peer may be a phase behind.
+  - hostssl replication replicator,replicator-rotation 10.77.0.11/32 scram-sha-256
+  - hostssl postgres rewinder,rewinder-rotation 10.77.0.11/32 scram-sha-256
+  - hostssl replication replicator,replicator-rotation 10.77.0.12/32 scram-sha-256
+  - hostssl postgres rewinder,rewinder-rotation 10.77.0.12/32 scram-sha-256
+  - hostssl replication replicator,replicator-rotation 10.77.0.13/32 scram-sha-256
+  - hostssl postgres rewinder,rewinder-rotation 10.77.0.13/32 scram-sha-256
   - hostssl app app 10.77.0.11/32 scram-sha-256
   - hostssl app app 10.77.0.12/32 scram-sha-256
   - hostssl app app 10.77.0.13/32 scram-sha-256
   - hostssl app-trial app-trial 10.77.0.11/32 scram-sha-256
   pg_ident:
   - patroni postgres replicator
+  - patroni postgres replicator-rotation
   - owners postgres all
   create_replica_methods:
   - basebackup

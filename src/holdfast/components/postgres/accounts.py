@@ -1,0 +1,46 @@
+"""The roles that a database should have, and the query that finds what differs from the design."""
+
+from holdfast.components.postgres.defaults import max_connections, measured_limits
+from holdfast.components.postgres.names import ACCOUNT, own_names, stand_in
+from holdfast.components.postgres.spec import PostgresOptions
+from holdfast.model.component import Context
+from holdfast.model.parts import value
+from holdfast.model.rotation import new
+from holdfast.model.templates import render
+from holdfast.model.thresholds import connection_limit
+
+
+def accounts(context: Context) -> tuple[str, ...]:
+    """Return the roles that own a database of the same name."""
+    return tuple(sorted({ACCOUNT, *context.accounts}))
+
+
+def list_roles(context: Context) -> list[dict[str, object]]:
+    """Return the fields of each `Role` of `service/roles.py`. During a rotation every role has a stand-in."""
+    secrets, owners = own_names(context).secrets, accounts(context)
+    is_shared = len(set(context.accounts)) > 1
+    limit = connection_limit(max_connections(PostgresOptions.of(context.layer))) if is_shared else -1
+    options: dict[str, dict[str, object]] = {
+        "replicator": {"attributes": "LOGIN REPLICATION"},
+        "rewinder": {"attributes": "LOGIN"},
+        **{owner: {"attributes": "LOGIN", "connection_limit": limit} for owner in owners},
+    }
+    roles = []
+    for name, fields in options.items():
+        database = {"database": name} if name in owners else {}
+        roles.append({"name": name, "password": value(f"{secrets}/{name}"), **database, **fields})
+        if context.spec.rotation.overlaps:
+            password = value(new(f"{secrets}/{name}"))
+            roles.append({"name": stand_in(name), "password": password, "acts_as": name, **fields})
+    return roles
+
+
+def render_drift_query(context: Context) -> str:
+    """Return a WITH clause that defines ``drift (kind, what, fix)``, for the probe and for `apply`."""
+    return render(
+        __package__,
+        "drift.sql.j2",
+        logins=[role["name"] for role in list_roles(context)],
+        trials=[f"{account}-trial" for account in accounts(context)],
+        measured=measured_limits(PostgresOptions.of(context.layer)),
+    )

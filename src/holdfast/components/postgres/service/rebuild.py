@@ -1,0 +1,178 @@
+"""Gives a member a new copy of the data: postgres-tool rebuild FACTS requested | after-rewind CONNINFO
+
+The old data directory goes into the quarantine. Patroni then finds none, and clones the leader. `maintenance.py` does
+this unasked for a member that cannot follow. The journal is no evidence of that: PostgreSQL logs its clients' text.
+"""
+
+import os
+import signal
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from holdfast.host import files, quarantine
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import polls
+
+from . import wal
+from .dynamic_config import STANDBY
+from .facts import Facts, read_facts
+from .patroni_api import Api, Json, explained, follows, is_corrupt, leads
+from .postmaster import PID_LINE, pid_file_number, pidfd
+from .roles import login
+from .sessions import psql
+
+# A replica asks for WAL every second, and the leader frees the slot of a dead connection after 5 s.
+STUCK_S = 15.0
+POLL_S, TIMEOUT_S = 0.7, 20.0
+
+
+class Donor(NamedTuple):
+    """A server that lets this member replicate: its system identifier, and its timeline and LSN."""
+
+    system: str
+    position: tuple[int, int]
+
+
+def why_not_now(cluster: Json, name: str) -> str:
+    """Return why a member must not give up its data now; "" if it may. ``cluster``: Patroni's answer, or {}."""
+    others = [member for member in cluster.get("members", ()) if member["name"] != name]
+    copied = [member["name"] for member in others if member["state"] == "creating replica"]
+    if cluster.get("pause"):
+        return "Patroni is paused"
+    if not any(leads(member) and not is_corrupt(member) for member in others):
+        return "no other member leads with sound data: this may be the last good copy"
+    return f"{copied[0]} is being copied" if copied else ""
+
+
+def identify(facts: Facts, address: str) -> Donor:
+    """Open a replication connection, as a clone would. Raises Failed."""
+    conninfo, env = login(facts, address, "replicator")
+    row = psql(facts.programs, ("-d", f"{conninfo} replication=true"), "IDENTIFY_SYSTEM;", TIMEOUT_S, env)
+    system, timeline, lsn, _ = row.split("|")
+    return Donor(system, (int(timeline), wal.parse_lsn(lsn)))
+
+
+def find_donor(facts: Facts, api: Api) -> Donor:
+    """Return the leader that this member would be copied from. Raises Failed or OSError if there is none."""
+    cluster = api.ask("/cluster")
+    if not (obstacle := why_not_now(cluster, facts.name)):
+        return identify(facts, next(filter(leads, cluster["members"]))["host"])
+    # A standby site has no leader while the data of all its members is unusable.
+    other_site = api.ask("/config").get(STANDBY, {}).get("host")
+    if other_site and not cluster.get("pause") and not wal.read_control(facts):
+        return identify(facts, other_site)
+    raise Failed(f"this member cannot be rebuilt now: {obstacle}")
+
+
+def needs_help(facts: Facts, status: Json) -> bool:
+    """Tell whether a member has data and does not follow, and neither Patroni nor an operator is working on it."""
+    if not status or follows(status) or status.get("xlog", {}).get("paused"):
+        return False
+    is_rewinding = Path(f"{facts.data}.rewinding").exists() and not Path(facts.data, "postmaster.opts").exists()
+    return not is_rewinding and status["state"] != "creating replica" and any(Path(facts.data).glob("*"))
+
+
+def why_beyond_repair(facts: Facts, api: Api, donor: Donor, turn_s: float) -> str:
+    """Watch this member, and return why it will never follow the donor; "" if it may. Raises Failed, OSError.
+
+    ``turn_s``: extra time, in which it would see that another member is being rebuilt.
+    """
+    control = wal.read_control(facts)
+    lsns, segments = set(), []
+    for _ in polls(turn_s + (STUCK_S if control else POLL_S), POLL_S):
+        status = api.try_to_ask("/patroni")
+        if not needs_help(facts, status):
+            return ""
+        if "xlog" in status:
+            lsns.add(status["xlog"]["replayed_location"])
+        segments.append(wal.find_awaited_segment(Path(facts.data)))
+    if wal.read_control(facts) != control or len(lsns) > 1:
+        return ""
+    if not control:
+        return "its control file is damaged, or was disabled"
+    position = max(control.timeline, status.get("timeline") or 0), max(lsns, default=control.checkpoint_lsn)
+    if control.system != donor.system or position >= donor.position:
+        raise Failed("this member does not follow, but keeps its data: the leader's is not newer")
+    if is_stalled(segments):
+        return "neither the leader nor the archive has WAL that continues its own"
+    return "" if lsns or any(segments) or wal.has_checkpoint(facts, control) else "its own WAL is gone or damaged"
+
+
+def is_stalled(segments: list[str]) -> bool:
+    """Tell whether replay was idle in the same segment in the first and the last third of some samples."""
+    third = len(segments) // 3
+    return third > 0 and "" != max(segments[:third]) == max(segments[-third:])
+
+
+def rebuild_if_stuck(facts: Facts, api: Api, turn_s: float) -> None:
+    """Rebuild this member if nothing else can help. Raises Failed or OSError if that is not known to be safe."""
+    donor = find_donor(facts, api)
+    reason = why_beyond_repair(facts, api, donor, turn_s)
+    # After a failover in the meantime it gets another chance.
+    if reason and find_donor(facts, api).position[0] == donor.position[0]:
+        set_aside(facts, reason)
+
+
+def set_aside(facts: Facts, reason: str, *, may_delete: bool = False) -> None:
+    """Move the data into the quarantine and end its server. Raises OSError.
+
+    If a new copy would not fit beside it: deletes it with ``may_delete``, otherwise raises NoSpaceError.
+    """
+    data = Path(facts.data)
+    folder, is_kept = quarantine.beside(data), True
+    try:
+        old_data = quarantine.keep(data, folder)
+    except quarantine.NoSpaceError:
+        if not may_delete:
+            raise
+        old_data, is_kept = quarantine.add_entry(folder) / data.name, False
+        files.move(data, old_data)
+    # Only after the move, or Patroni would start the server again.
+    with suppress(FileNotFoundError, ProcessLookupError, PermissionError, ValueError, IndexError, Failed):
+        postmaster = pidfd(pid_file_number(old_data, PID_LINE), old_data)
+        signal.pidfd_send_signal(postmaster, signal.SIGQUIT)
+        os.close(postmaster)
+    # Only for `status`. The folder is missing until maintenance has run once.
+    with suppress(OSError):
+        facts.rebuild_reason.write_text(reason)
+    if not is_kept:
+        files.remove(old_data.parent)
+    fate = f"is in {old_data}" if is_kept else "was deleted, because the disk cannot hold both copies"
+    print(f"rebuilding this member, as {reason}; its old data {fate}", flush=True)
+
+
+def rebuild_on_request(facts: Facts) -> None:
+    """Rebuild this member, also if its own Patroni does not answer. Raises Failed, OSError."""
+    apis = (Api(url, facts.tls) for name, url in facts.members.items() if name != facts.name)
+    if not (api := next((api for api in apis if api.try_to_ask("/cluster")), None)):
+        raise Failed("this member cannot be rebuilt now: no other member answers")
+    find_donor(facts, api)
+    if Path(facts.data).exists():
+        set_aside(facts, "an operator asked for it", may_delete=True)
+
+
+def rebuild_after_rewind(facts: Facts, conninfo: str) -> None:
+    """Rebuild this member if the source of a failed rewind still leads the same database. Raises Failed, OSError."""
+    query = "SELECT system_identifier FROM pg_control_system() WHERE NOT pg_is_in_recovery();"
+    control = wal.read_control(facts)
+    if control and control.system == psql(facts.programs, ("-d", conninfo), query, TIMEOUT_S, {}):
+        set_aside(facts, "it could not be rewound")
+
+
+def main(path: str, verb: str, conninfo: str = "") -> None:
+    """Run a verb, as the server's system user."""
+    if verb == "requested":
+        rebuild_on_request(read_facts(path))
+    elif verb == "after-rewind":
+        rebuild_after_rewind(read_facts(path), conninfo)
+    else:
+        sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    try:
+        main(*sys.argv[1:])
+    except (Failed, OSError) as error:
+        sys.exit(explained(error))

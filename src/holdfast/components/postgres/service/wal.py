@@ -1,0 +1,109 @@
+"""What a data directory and its startup process show about its WAL. No session and no log line can influence it."""
+
+import re
+import sys
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from holdfast.host.errors import Failed
+
+from .facts import Facts
+from .postmaster import PID_LINE, pid_file_number
+from .sessions import run
+
+ENGLISH = {"LC_ALL": "C"}
+CONTROL_BYTES = 8192
+# During a conflict with a query, the title ends in " waiting" and does not match.
+STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
+
+
+@dataclass(frozen=True, slots=True)
+class Control:
+    """Part of pg_control. ``timeline``: that of the last checkpoint. ``was_primary``: it last ran as one."""
+
+    system: str
+    timeline: int
+    checkpoint_lsn: int
+    was_primary: bool
+
+
+def parse_lsn(text: str) -> int:
+    """Return an LSN such as ``0/5A0000D8`` as a number. Raises ValueError."""
+    high, low = text.split("/")
+    return (int(high, 16) << 32) + int(low, 16)
+
+
+def format_lsn(lsn: int) -> str:
+    """Return an LSN as PostgreSQL writes it."""
+    return f"{lsn >> 32:X}/{lsn % 2**32:X}"
+
+
+def read_control(facts: Facts) -> Control | None:
+    """Return the control file; None if it is missing or damaged. Raises Failed or OSError if that is unknown."""
+    path = Path(facts.data, "global/pg_control")
+    if not path.exists() or path.stat().st_size < CONTROL_BYTES:
+        return None
+    result = run(f"{facts.programs}/pg_controldata", facts.data, env=ENGLISH)
+    if "CRC checksum does not match" in result.stdout + result.stderr:
+        return None
+    fields = dict(re.findall(r"^(.+?): *(.*)$", result.checked(), re.MULTILINE))
+    return Control(
+        system=fields["Database system identifier"],
+        timeline=int(fields["Latest checkpoint's TimeLineID"]),
+        checkpoint_lsn=parse_lsn(fields["Latest checkpoint location"]),
+        was_primary=fields["Database cluster state"] not in ("in archive recovery", "shut down in recovery"),
+    )
+
+
+def find_segments(facts: Facts, lsn: int) -> list[Path]:
+    """Return the files of all timelines for the segment of an LSN. A recycled one has its name, not its address."""
+    size_bytes = facts.segment_mb * 2**20
+    paths = Path(facts.data, "pg_wal").glob(f"????????{lsn >> 32:08X}{lsn % 2**32 // size_bytes:08X}")
+    address = (lsn - lsn % size_bytes).to_bytes(8, sys.byteorder)
+    return [path for path in paths if path.read_bytes()[8:16] == address]
+
+
+def dump_wal(facts: Facts, segment: Path, *options: str) -> str:
+    """Return the records and errors that pg_waldump prints. Raises Failed if it did not run to its end."""
+    result = run(f"{facts.programs}/pg_waldump", *options, segment, env=ENGLISH)
+    if result.exit_code not in (0, 1):
+        raise Failed(result.failure)
+    return result.stdout + result.stderr
+
+
+def ends_before(facts: Facts, control: Control, lsn: int) -> bool:
+    """Tell whether a stopped member's WAL ends before an LSN. Raises Failed, OSError."""
+    if control.checkpoint_lsn >= lsn:
+        return False
+    options = ("--quiet", f"--end={format_lsn(lsn)}")
+    return all("error in WAL record" in dump_wal(facts, path, *options) for path in find_segments(facts, lsn - 1))
+
+
+def has_checkpoint(facts: Facts, control: Control) -> bool:
+    """Tell whether the WAL has the checkpoint that recovery starts from, and its redo point. Raises Failed."""
+    lsn, label = control.checkpoint_lsn, Path(facts.data, "backup_label")
+    if label.exists():
+        if not (location := re.search(r"CHECKPOINT LOCATION: (\w+/\w+)\n", label.read_text(errors="replace"))):
+            return False
+        lsn = parse_lsn(location[1])
+    for path in find_segments(facts, lsn):
+        record = dump_wal(facts, path, "--limit=1", f"--start={format_lsn(lsn)}")
+        if (match := re.search(r"lsn: (\S+), .* CHECKPOINT_\w+ redo (\S+);", record)) and parse_lsn(match[1]) == lsn:
+            return bool(find_segments(facts, parse_lsn(match[2])))
+    return False
+
+
+def find_awaited_segment(data: Path) -> str:
+    """Return the segment in which replay is idle, without its timeline; "" if it works, fetches, or does not run."""
+    with suppress(OSError, ValueError, IndexError):
+        for pid in _list_children(pid_file_number(data, PID_LINE)):
+            title = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").strip("\0 ")
+            if match := STARTUP_TITLE.fullmatch(title):
+                is_asleep = "State:\tS" in Path(f"/proc/{pid}/status").read_text()
+                return match[1] if is_asleep and not _list_children(pid) else ""
+    return ""
+
+
+def _list_children(pid: int) -> list[int]:
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
