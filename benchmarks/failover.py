@@ -107,6 +107,11 @@ def make_variant(variant: Variant, folder: Path) -> None:
     if settings:
         ask = ("patronictl", "-c", "/etc/patroni/config.yml", "edit-config", "--force", "--quiet")
         run([*HOLDFAST, "lab", "shell", "a", "--", *ask, *settings], folder)
+        # In the files too, or the cluster reports drift and is not healthy.
+        merge = 'merged=$(jq ". + $1" "$0") && printf %s "$merged" > "$0"'
+        edit = ("sh", "-c", merge, "/etc/patroni/dynamic.json", json.dumps(dict(variant.settings)))
+        for host in "abc":
+            run([*HOLDFAST, "lab", "shell", host, "--", *edit], folder)
 
 
 def run_drill(name: str, seed: int, folder: Path) -> dict[str, Any]:
