@@ -265,18 +265,6 @@ exec grep -h . "{tmp_path}/${{address%%:*}}"
     assert b64decode(wanted) == f"/holdfast/{of.spec.name}/leader".encode()
 
 
-@pytest.mark.parametrize("is_guarded", [True, False])
-def test_an_empty_dcs_promotes_only_with_the_election_patch(tmp_path: Path, is_guarded: bool) -> None:
-    member = context(spec(apart("abc"), "abc"), postgres.component, "b")
-    script = file(postgres.component, member, "/usr/local/lib/holdfast/postgres-leads").content
-    (key,) = re.findall(r"read_key (L2[^)]+)", script)
-    curl = f"curl() {{ case $* in *{key}*) echo '{LEADS % 'Yg=='}' ;; *) echo '{NOBODY_LEADS}' ;; esac; }}\n"
-    if is_guarded:
-        (tmp_path / "guarded").touch()
-    result = subprocess.run(("sh", "-c", curl + script.replace("/run/patroni", str(tmp_path))), check=False)
-    assert (result.returncode == 0) is is_guarded
-
-
 # Readers of what no sample has
 
 

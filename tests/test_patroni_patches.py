@@ -2,12 +2,14 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+import house
 from holdfast.components.postgres.readings import read_postgres
 from holdfast.model.probes import Output, State
 from holdfast.model.templates import program
@@ -211,3 +213,15 @@ def test_a_replica_is_readable_once_it_has_caught_up_unless_it_is_corrupt(tmp_pa
     assert start(tmp_path, main=READS) == ({"0110"}, "")
     (tmp_path / "data.corrupt").touch()
     assert start(tmp_path, main=READS) == ({"0000"}, "")
+
+
+@pytest.mark.parametrize("is_guarded", [True, False])
+def test_an_empty_dcs_promotes_only_with_the_election_patch(tmp_path: Path, is_guarded: bool) -> None:
+    script = (house.COMPONENTS / "postgres/golden/usr/local/lib/holdfast/postgres-leads").read_text()
+    (leader_key,) = re.findall(r"read_key (L2[^)]+)", script)
+    leads, missing = '{"header":{},"kvs":[{"value":"YQ=="}]}', '{"header":{}}'
+    curl = f"curl() {{ case $* in *{leader_key}*) echo '{leads}' ;; *) echo '{missing}' ;; esac; }}\n"
+    if is_guarded:
+        (tmp_path / "guarded").touch()
+    result = subprocess.run(("sh", "-c", curl + script.replace("/run/patroni", str(tmp_path))), check=False)
+    assert (result.returncode == 0) is is_guarded

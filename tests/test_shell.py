@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from jinja2 import ChainableUndefined, Environment
+from jinja2 import ChainableUndefined, Environment, FileSystemLoader
 
 import house
 from holdfast.components import registry
@@ -47,6 +47,7 @@ def templates() -> Scripts:
         jinja = Environment(undefined=value, trim_blocks=True, lstrip_blocks=True)
         jinja.filters["sh"] = str
         for path in sorted(house.COMPONENTS.glob("*/templates/*.sh.j2")):
+            jinja.loader = FileSystemLoader(path.parent)
             # A stand-in cannot know into how many names a loop unpacks it.
             source = re.sub(r"\{% for (\w+), \w+ in", r"{% for \1 in", path.read_text())
             yield f"{path.relative_to(house.ROOT)}/{value.__name__}", jinja.from_string(source).render()
