@@ -129,7 +129,7 @@ class Recovery:
 
     def promote(self, timelines: tuple[str, ...]) -> None:
         """Replay the first of some timelines that the data can follow, and begin a new one. Raises Failed."""
-        if not any(self._replay(recovery_target_timeline=timeline) for timeline in timelines):
+        if not any(self._replay("", recovery_target_timeline=timeline) for timeline in timelines):
             raise Failed(f"the WAL cannot be replayed: {why_it_failed(self._log())}")
         self._fetch_histories()
 
