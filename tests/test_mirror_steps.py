@@ -1,8 +1,14 @@
 """A mirror deletes, so it must never run towards the newer folder."""
 
+import time
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 
+from holdfast.components.rsync.service import copying
 from holdfast.components.rsync.service.steps import State, Step, next_step
+from holdfast.host import disks, quarantine
 from holdfast.model.site_state import Term
 
 FOLLOWING = State(1, is_open=False, follows=True)
@@ -38,6 +44,29 @@ def test_the_next_step(term: Term, own: State, far: State, step: Step) -> None:
 )
 def test_files_are_replaced_only_from_their_own_origin(own: State, origin: str, may: bool) -> None:
     assert own.may_copy(State(origin=origin).report()) is may
+
+
+@pytest.mark.parametrize(("copied", "counts_on"), [(6, False), (7, True), (8, False)])
+def test_a_source_that_went_back_in_time_never_catches_up(copied: int, counts_on: bool) -> None:
+    standby = [replace(FOLLOWING, generation=(0, passes)).report() for passes in (copied, copied - 1)]
+    assert State(1, opened=1, generation=(0, 7)).is_copied(standby) is counts_on
+
+
+@pytest.mark.parametrize(
+    ("limit_mib", "disk_is_full", "kept"), [(9, False, 4), (4, False, 3), (1, False, 2), (1, True, 1)]
+)
+def test_the_oldest_replaced_files_give_way(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit_mib: int, disk_is_full: bool, kept: int
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(quarantine, "limit_bytes", lambda _: limit_mib * 2**20 - 1)
+    monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 0 if disk_is_full else 100)
+    hours = [copying.REPLACED / copying._hour(time.time() - age_h * 3600) for age_h in (70, 50, 5, 2)]
+    for folder in hours:
+        folder.mkdir(parents=True)
+        (folder / "upload").write_bytes(b"x" * 2**20)
+    copying._prune_replaced(lambda: None)
+    assert sorted(copying.REPLACED.iterdir()) == hours[-kept:]
 
 
 def test_a_new_folder_is_no_second_writer() -> None:

@@ -145,3 +145,38 @@ def test_the_standby_keeps_its_files_when_the_site_in_charge_has_lost_them(sites
     seconds_until(lambda: listing(sites, "a") == listing(sites, "z"))
     assert "precious" in replaced(sites, "a")
     sites.healthy()
+
+
+def test_the_standby_keeps_its_files_when_the_source_is_emptied_or_reverted(sites: LabCluster) -> None:
+    def read_generation(host: str) -> list[int]:
+        text = sites.inside(host, "cat", f"{ROOT}/.mirror.json", check=False)
+        return list(json.loads(text)["generation"]) if text else []
+
+    def assert_refused(reason: str) -> None:
+        seconds_until(lambda: reason in json.dumps(sites.status()), 90)
+        time.sleep(2 * PAUSE_S)
+        assert listing(sites, "a") == before != listing(sites, "z")
+
+    sites.holdfast("site", "switch", "south", "-y")
+    as_app(sites, "z", "mkdir many; cd many; touch $(seq 20)")
+    before = listing(sites, "z")
+    seconds_until(lambda: listing(sites, "a") == before)
+    # No pass may see the folder half empty.
+    sites.inside(
+        "z", "sh", "-ec", f"systemctl stop {SERVER}; find {ROOT}/app ! -type d -delete; systemctl start {SERVER}"
+    )
+    assert_refused("folder app is empty")
+
+    as_app(sites, "z", "echo 1 > early")
+    sites.lab.snapshot("z")
+    sites.lab.power_on("z")
+    sites.healthy()
+    as_app(sites, "z", "echo 2 > late")
+    before, generation = listing(sites, "z"), read_generation("z")
+    seconds_until(lambda: listing(sites, "a") == before and read_generation("a") > generation)
+    sites.lab.revert("z")
+    sites.lab.power_on("z")
+    assert_refused("gone back in time")
+    sites.inside("a", "rm", f"{ROOT}/.mirror.json")
+    seconds_until(lambda: listing(sites, "a") == listing(sites, "z"))
+    assert "late" in replaced(sites, "a")

@@ -19,8 +19,8 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import Report, SiteView, Term
 
-from .copying import GROUP, TICK_S, Settings, copy
-from .steps import State, Step, next_step, origin_of
+from .copying import GROUP, TICK_S, Settings, SuspectSourceError, copy
+from .steps import State, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
 STATE, LOCK = Path(".mirror.json"), Path(".mirror.lock")
@@ -64,25 +64,38 @@ def take(step: Step, sources: Mapping[str, Report], settings: Settings, state: S
     begun = time.time()
     if sources:
         host, source = random.choice(list(sources.items()))  # noqa: S311
-        if not state.may_copy(source):
+        generation = latest_generation(sources.values())
+        lost_term = term.number if term.lost and state.opened and not state.until else 0
+        try:
+            if not state.may_copy(source):
+                raise SuspectSourceError("the other site has another folder, perhaps an empty one")
+            if generation < state.generation:
+                raise SuspectSourceError("the other site's folder has gone back in time")
+            copy(settings, host, same_term, lost_term, may_empty=state.is_new())
+        except SuspectSourceError as error:
             raise Failed(
-                "the other site has another folder, perhaps an empty one: these files stay as they are. "
+                f"{error}: these files stay as they are. "
                 f"To replace them with the other site's, remove {settings.root}/{STATE} here"
-            )
-        copy(settings, host, same_term, term.number if term.lost and state.opened and not state.until else 0)
-        state = replace(state, origin=origin_of(source))
+            ) from error
+        state = replace(state, origin=origin_of(source), generation=generation)
     if step is Step.COPY:
         return replace(state, follows=True, until=begun)
-    return State(term.number, opened=term.number, origin=state.origin)
+    generation = (term.number, 0) if term.lost else state.generation
+    return State(term.number, opened=term.number, origin=state.origin, generation=generation)
 
 
 def due(settings: Settings, copied_s: float) -> tuple[Step, Mapping[str, Report], State, Term] | None:
-    """Report, keep the folder's mode right, and return the step that is due. Raises Failed, OSError."""
+    """Report, update the folder's mode and generation, and return the step that is due. Raises Failed, OSError."""
     state, view = look(settings)
     far = view.reports(settings.layer, settings.far)
     step, sources = next_step(settings.site, view.term, state, far)
     if step is not Step.CLOSE:
         set_mode(OPEN if state.is_open else CLOSED)
+    if step is Step.WAIT and state.is_copied(far.values()):
+        lost_term, passes = state.generation
+        # A full disk must not stop the reports.
+        with suppress(OSError):
+            save(replace(state, generation=(lost_term, passes + 1)))
     if step is Step.WAIT or (step is Step.COPY and state.follows and time.monotonic() - copied_s < PAUSE_S):
         Path(settings.run, "failure").unlink(missing_ok=True)
         return None

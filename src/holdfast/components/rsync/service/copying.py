@@ -7,25 +7,35 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from subprocess import TimeoutExpired
 
-from holdfast.host import commands
+from holdfast.host import commands, disks, quarantine
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
 
 # nogroup. It may pass through a closed folder, and no application is in it.
 GROUP = 65534
 REPLACED, LOST, RETENTION_S = Path(".replaced"), "lost-", 7 * 86400
-# rsync's exit code when a file was deleted while it ran.
-VANISHED = 24
+# What was replaced within this time gives way to a full disk only: a mass deletion must be noticed first.
+MIN_RETENTION_S = 86400
+# An application may well delete its last few files. With this many here, an empty source has rather lost them.
+MANY_FILES = 10
+# rsync's exit codes when a file was deleted while it ran, and when it has skipped deletions.
+VANISHED, DELETIONS_SKIPPED = 24, 25
 # Those for trouble with single files: one cannot be written, or read.
-SOME_FILES = (11, 23)
+SOME_FILES = (11, 23, DELETIONS_SKIPPED)
+LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
 
 
 class IncompleteError(Failed):
     """Some files of one application were not copied."""
+
+
+class SuspectSourceError(Failed):
+    """The other site seems to have lost files, so a copy would destroy the only ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,19 +52,23 @@ class Settings:
     tls: str
 
 
-def copy(settings: Settings, source: str, meanwhile: Callable[[], object], lost_term: int = 0) -> None:
+def copy(
+    settings: Settings, source: str, meanwhile: Callable[[], object], lost_term: int = 0, may_empty: bool = False
+) -> None:
     """Make every folder equal to that on a host of the other site. Raises Failed, OSError.
 
     ``meanwhile`` is called every `TICK_S`, and ends the copy by raising. ``lost_term``: that in which this site was
     given up, if it may have files that the other one never got. Those are kept until somebody deletes them.
+    ``may_empty``: even a source without any file is copied; otherwise that raises SuspectSourceError.
     """
     way = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
-    _prune_replaced()
+    environment = os.environ | {"RSYNC_CONNECT_PROG": way}
+    _prune_replaced(meanwhile)
     # A second attempt must not overwrite what the first one has put aside.
     aside = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
-    incomplete = list[IncompleteError]()
+    incomplete = list[Failed]()
     for name, owner in settings.owners.items():
         argv = (
             *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
@@ -69,15 +83,39 @@ def copy(settings: Settings, source: str, meanwhile: Callable[[], object], lost_
             *(f"rsync://{source}/{name}/", f"{settings.root}/{name}/"),
         )
         try:
-            _run(argv, os.environ | {"RSYNC_CONNECT_PROG": way}, meanwhile)
-        except IncompleteError as error:
+            # Most passes delete nothing, and so need not ask whether the source is empty.
+            with suppress(IncompleteError):
+                if _run((*argv, "--max-delete=0"), environment, meanwhile) == 0:
+                    continue
+            if not may_empty and _has_many_files(name) and _is_empty(f"rsync://{source}/{name}/", environment):
+                raise SuspectSourceError(f"the other site's folder {name} is empty")
+            _run(argv, environment, meanwhile)
+        except (IncompleteError, SuspectSourceError) as error:
             # An application that spoils its own copy spoils no other one.
             incomplete.append(error)
     if incomplete:
         raise incomplete[0]
 
 
-def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> None:
+def _has_many_files(folder: str) -> bool:
+    names = (name for _, _, file_names in os.walk(folder) for name in file_names)
+    return len(list(islice(names, MANY_FILES))) == MANY_FILES
+
+
+def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
+    """Tell whether a source has nothing but directories. Raises Failed if it cannot be listed."""
+    argv = ("rsync", "--recursive", "--list-only", url)
+    with commands.started(argv, LIST_TIMEOUT_S, env=environment, stderr=commands.DEVNULL) as process:
+        assert process.stdout
+        if any(not line.startswith(b"d") for line in process.stdout):
+            return False
+        if process.wait():
+            raise IncompleteError(f"cannot list {url}")
+    return True
+
+
+def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> int:
+    """Return rsync's exit code: 0, or `VANISHED`, which hides `DELETIONS_SKIPPED`. Raises Failed for any other."""
     # The first copy takes as long as the folder is large; rsync's own --timeout ends one that stalls.
     with commands.started(argv, FOREVER, env=environment, stdout=None, process_group=0) as process:
         try:
@@ -94,6 +132,7 @@ def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Calla
         raise (IncompleteError if process.returncode in SOME_FILES else Failed)(
             complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
         )
+    return process.returncode
 
 
 def _own_folder(folder: Path, owner: int) -> Path:
@@ -103,14 +142,31 @@ def _own_folder(folder: Path, owner: int) -> Path:
     return folder
 
 
-def _prune_replaced() -> None:
+def _prune_replaced(meanwhile: Callable[[], object]) -> None:
     for folder in REPLACED.glob("[0-9]*"):
         if folder.name < _hour(time.time() - RETENTION_S):
             shutil.rmtree(folder)
+    # Once an hour: it looks at every file there.
+    if not (REPLACED / _hour(time.time())).exists():
+        _trim_replaced(meanwhile)
     for folder in (*REPLACED.glob(f"{LOST}*/*/*"), *REPLACED.glob(f"{LOST}*/*")):
         # Only those of attempts that put nothing aside.
         with suppress(OSError):
             folder.rmdir()
+
+
+def _trim_replaced(meanwhile: Callable[[], object]) -> None:
+    """Delete the oldest hours until the rest fit the limit of a quarantine."""
+    sizes = {}
+    for folder in sorted(REPLACED.glob("[0-9]*")):
+        meanwhile()
+        sizes[folder] = quarantine.disk_usage_bytes(folder)
+    for folder in list(sizes)[:-1]:
+        is_protected = folder.name >= _hour(time.time() - MIN_RETENTION_S) and not disks.refuses_copy(Path.cwd())
+        if is_protected or sum(sizes.values()) <= quarantine.limit_bytes(REPLACED):
+            return
+        shutil.rmtree(folder)
+        del sizes[folder]
 
 
 def _hour(moment: float) -> str:
