@@ -11,6 +11,7 @@ import pytest
 from holdfast.components.gluster.readings import read_folder
 from holdfast.components.gluster.service import comparison, handles, scrubbing
 from holdfast.components.gluster.service.comparison import MISSING, Mounts, Version, children, differences, outvoted
+from holdfast.host import disks, quarantine
 from holdfast.model.probes import Output, State
 
 
@@ -22,7 +23,7 @@ def mounts(tmp_path: Path) -> Mounts:
         (tmp_path / name / "app/link").symlink_to("/")
         (tmp_path / name / f".glusterfs-{name}").mkdir()
         os.mkfifo(tmp_path / name / "app/pipe")
-    return Mounts({name: tmp_path / name for name in "abc"}, tmp_path / "a", "a")
+    return Mounts({name: tmp_path / name for name in "abc"}, tmp_path / "a", "a", tmp_path / "a")
 
 
 def differing(mounts: Mounts) -> list[str]:
@@ -80,12 +81,13 @@ WHOLE, CHANGED, OTHER, EMPTY = (Version("file", len(text), text) for text in ("w
     [
         ((WHOLE, CHANGED, WHOLE), ["b"]),
         ((WHOLE, CHANGED, OTHER), []),
-        ((EMPTY, EMPTY, WHOLE), []),
-        ((MISSING, MISSING, WHOLE), []),
+        ((WHOLE, WHOLE, Version("file", 6, "longer")), ["c"]),
+        ((EMPTY, EMPTY, WHOLE), ["a", "b"]),
+        ((MISSING, MISSING, WHOLE), ["c"]),
         ((Version("unreadable", 5), Version("unreadable", 5), WHOLE), []),
     ],
 )
-def test_only_a_majority_of_whole_files_outvotes_a_copy(versions: tuple[Version, ...], wrong: list[str]) -> None:
+def test_a_majority_outvotes_a_copy_unless_it_is_empty(versions: tuple[Version, ...], wrong: list[str]) -> None:
     assert outvoted(dict(zip("abc", versions, strict=True))) == wrong
 
 
@@ -109,6 +111,7 @@ def due(cause: str, for_s: int) -> dict[str, object]:
         (due(scrubbing.ROUTINE, 900), State.OK, ""),
         (last(cause=scrubbing.FIRST, healed=28), State.OK, ""),
         (due(scrubbing.ROUTINE, 3 * 86400), State.OK, "overdue"),
+        ({"held_back": "b does not answer"}, State.DOWN, "out of date: b does not answer"),
         ({"file_system": "xfs"}, State.OK, "not on ext4"),
         ({"synchronous": False}, State.OK, "holdfast apply"),
     ],
@@ -121,7 +124,11 @@ def test_status_tells_of_scrubs_and_of_durability(found: dict[str, object], stat
     assert words in said if words else not said
 
 
-def test_a_scrub_removes_only_what_was_never_created(mounts: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("has_space", [True, False])
+def test_what_one_brick_alone_has_is_removed_if_the_quarantine_takes_it(
+    mounts: Mounts, monkeypatch: pytest.MonkeyPatch, has_space: bool
+) -> None:
+    monkeypatch.setattr(disks, "UPLOADS_REFUSED_PERCENT", 100 if has_space else 0)
     monkeypatch.setattr(comparison, "PAUSE_S", 0)
     monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
     monkeypatch.setattr(handles, "GFID", "user.gfid")
@@ -136,8 +143,11 @@ def test_a_scrub_removes_only_what_was_never_created(mounts: Mounts, monkeypatch
     (own / "written").write_text("data")
     os.setxattr(own / "with-id", "user.gfid", uuid.uuid4().bytes)
     removed, left = ([Path(each).name for each in paths] for paths in comparison.scrub(mounts))
-    assert removed == ["file", "folder", "new-link"]
-    assert left == ["elsewhere", "full-folder", "on-two", "with-id", "written"]
+    unfinished, outvoted_names = {"file", "folder", "new-link"}, {"elsewhere", "full-folder", "with-id", "written"}
+    kept = {path.name for path in quarantine.beside(mounts.folder).glob("*/*/app/*")}
+    assert kept == (outvoted_names if has_space else set())
+    assert set(removed) == unfinished | kept
+    assert set(left) == {"on-two"} | (outvoted_names - kept)
 
 
 def test_an_entry_gets_back_the_handle_that_a_power_cut_took(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -17,7 +17,7 @@ DOORS = {
     "postgres": {8008: "sql"},
     "galera": {4567: "sql"},
     "valkey": {6379: "host"},
-    "gluster": {24007: "shared-folder"},
+    "gluster": {24007: "shared-folder", 24011: "shared-folder"},
     "pgbackrest": {8432: "archive"},
     "prometheus": {9100: "metrics"},
 }

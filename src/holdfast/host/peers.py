@@ -52,11 +52,11 @@ def send(link: socket.socket, message: object) -> None:
     link.sendall(records.text(message).encode() + b"\n")
 
 
-def receive(kind: type[T], link: socket.socket, timeout_s: float) -> Iterator[T]:
+def receive(kind: type[T], link: socket.socket, timeout_s: float, max_bytes: int = MAX_LINE_BYTES) -> Iterator[T]:
     """Yield the record of each line. Raises OSError after ``timeout_s`` of silence or at the end, and Malformed."""
     link.settimeout(timeout_s)
     with link.makefile("rb") as lines:
-        while line := lines.readline(MAX_LINE_BYTES):
+        while line := lines.readline(max_bytes):
             yield records.parse(kind, line)
     raise ConnectionError("the peer closed the connection")
 

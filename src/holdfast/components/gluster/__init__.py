@@ -1,6 +1,6 @@
 """GlusterFS: a folder that is the same on all hosts of an application, kept by three of them."""
 
-from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place, survive
+from holdfast.components.gluster.build import VOLUMES, build, data, declare, expel, place, rebuild, survive
 from holdfast.components.gluster.faults import faults
 from holdfast.components.gluster.probes import irreplaceable, probes
 from holdfast.components.gluster.spec import FolderOptions, check, notes, outage, weaknesses
@@ -20,7 +20,12 @@ component = Component(
     probes=probes,
     rules=Rules(check=check, weaknesses=weaknesses, notes=notes, outage=outage),
     membership=Membership(
-        data=data, disposable=lambda _context: (VOLUMES,), replicated=True, survive=survive, expel=expel
+        data=data,
+        disposable=lambda _context: (VOLUMES,),
+        replicated=True,
+        survive=survive,
+        expel=expel,
+        rebuild=rebuild,
     ),
     leading=Leading(irreplaceable=irreplaceable),
     drills=Drills(faults=faults),

@@ -12,6 +12,7 @@ from holdfast.model.parts import (
     Directory,
     Effect,
     File,
+    Link,
     Package,
     Part,
     Step,
@@ -28,18 +29,21 @@ from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 
 # That of a brick is below those that the kernel gives to outgoing connections.
-PORT, BRICK_PORT = 24007, 24010
+PORT, BRICK_PORT, WITNESS_PORT = 24007, 24010, 24011
 SERVER, MOUNT = "glusterd.service", "holdfast-files.service"
 RELAY, SOCKET = "holdfast-files-relay", "/run/holdfast-files.socket"
 UPKEEP, SCRUB = "holdfast-files-upkeep", "holdfast-files-scrub.service"
+WITNESS, WITNESS_TLS = "holdfast-files-witness", "/etc/glusterfs/tls"
 UNITS = "/etc/systemd/system"
 FACTS = "/etc/glusterfs/holdfast.json"
 PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
-    *("handles", "comparison", "scrubbing", "glusterd", "status", "survivor", "__main__"),
+    *("handles", "preserving", "comparison", "scrubbing", "entries", "witness", "staleness", "admission"),
+    *("glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
 )
 PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
+BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
 # On the server's own disk.
 BRICKS = "/var/lib/files"
 VOLUMES, RUN = "/var/lib/glusterd/vols", "/run/gluster"
@@ -89,7 +93,7 @@ def place(spec: Spec, layer: Layer) -> tuple[str, ...]:
 def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers the mounted folder to applications on the same host; its servers talk to all members."""
     keeps = host.name in layer.hosts
-    ports = (PORT, BRICK_PORT) if keeps else ()
+    ports = (PORT, BRICK_PORT, WITNESS_PORT) if keeps else ()
     return Declaration(
         offers=(Offer(SharedFolderTerms(MOUNT), PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
@@ -147,10 +151,18 @@ def _server() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
     yield Package("iproute2")
     yield Directory(BRICKS)
+    yield launcher("gluster-brick", f"{PACKAGE}.brick ")
+    yield from _witness()
     settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
     drop_in = render(
-        __package__, "glusterd.service.j2", program=PROGRAM, copy_port=BRICK_PORT, run=RUN, bricks=BRICKS
+        __package__,
+        "glusterd.service.j2",
+        program=PROGRAM,
+        brick_program=BRICK_PROGRAM,
+        copy_port=BRICK_PORT,
+        run=RUN,
+        bricks=BRICKS,
     )
     yield systemd_drop_in(SERVER, drop_in)
     for when, words in {"pre": "reindex --due", "post": "reindex"}.items():
@@ -163,6 +175,16 @@ def _server() -> Iterator[Part]:
     upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)
     yield File(f"{UNITS}/{UPKEEP}.service", upkeep)
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
+
+
+def _witness() -> Iterator[Part]:
+    """Yield what answers other servers before their bricks start. It runs only while one asks."""
+    yield Directory(WITNESS_TLS)
+    for name, kind in {"ca.crt": "ca", "host.crt": "pem", "host.key": "key"}.items():
+        yield Link(f"{WITNESS_TLS}/{name}", f"/etc/ssl/glusterfs.{kind}")
+    service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
+    yield File(f"{UNITS}/{WITNESS}@.service", service)
+    yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))
 
 
 def _mount(context: Context) -> Iterator[Part]:
@@ -196,6 +218,11 @@ def _folders(context: Context) -> Iterator[Part]:
 def data(context: Context) -> tuple[str, ...]:
     """Return the folder of this host's brick, if it has one."""
     return (f"{BRICKS}/{context.layer.name}",) if context.host.name in context.layer.hosts else ()
+
+
+def rebuild(_context: Context) -> tuple[str, ...]:
+    """Return the command that replaces this host's brick with a new copy from the others."""
+    return (BRICK_PROGRAM, "rebuild", SERVER)
 
 
 def expel(_context: Context, host: Host) -> tuple[str, ...]:

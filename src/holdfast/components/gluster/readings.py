@@ -22,6 +22,9 @@ def read_folder(output: Output, own: str) -> Reading:
     if output.exit_code:
         return Reading(State.DOWN, reason=f"no answer: {output.stderr.strip() or 'nothing was said'}")
     answer = json.loads(output.stdout)
+    if cause := answer.get("held_back"):
+        remedy = "bring the other servers back; if they are lost, see holdfast runbook"
+        return Reading(State.DOWN, reason=f"the brick is held back, as it may be out of date: {cause}", remedy=remedy)
     if not answer["mounted"]:
         return Reading(State.DOWN, reason="the shared folder is not mounted")
     copies, waiting = answer["copies"], answer["waiting"]

@@ -11,21 +11,22 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
-from itertools import islice, product
+from itertools import islice
 from pathlib import Path
 
+from holdfast.host import files
 from holdfast.host.waiting import FOREVER, polls
 
+from . import handles
 from .facts import INTERNAL
-from .handles import remove_unfinished
-from .healing import is_marked, mark_of
+from .healing import Pending, is_marked, mark_of
+from .preserving import preserve
 
 # Reading this attribute has the engine heal a file at once, also one in split-brain.
 HEAL_SPLIT_BRAIN = "glusterfs.heal-sbrain"
-# The counters of a mark: one change of the contents is missing, none of owner or mode, none of a directory.
-LACKS_CONTENTS = bytes.fromhex("000000010000000000000000")
+LACKS_CONTENTS = Pending(data=1).pack()
 # Longer than the kernel remembers what it was told of a file.
 PAUSE_S = 1.5
 # A small file costs round trips, not work: so many are read at once, of so many at a time.
@@ -41,14 +42,18 @@ SPARSE_BYTES, SPARSE_SHARE = 2**20, 0.1
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """What one brick has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error."""
+    """What one brick has under a name. ``content``: the SHA-256 of a file, the target of a link, or an error.
+
+    ``permissions``: mode, user and group.
+    """
 
     kind: str
     size_bytes: int = 0
     content: str = ""
+    permissions: tuple[int, ...] = ()
 
 
-MISSING, PRESENT, DIRECTORY = Version("missing"), Version("present"), Version("directory")
+MISSING, PRESENT = Version("missing"), Version("present")
 # By the engine's name of each brick.
 Versions = Mapping[str, Version]
 
@@ -57,13 +62,14 @@ Versions = Mapping[str, Version]
 class Mounts:
     """Each brick by itself, by the engine's name for it, and all of them through a client that heals.
 
-    ``own``: the name of this server's brick, which is mounted without the engine. None of these mounts may follow
-    links: an application makes them.
+    ``own``: the name of this server's brick, which is mounted without the engine; ``folder``: where it is on the
+    disk. None of these mounts may follow links: an application makes them.
     """
 
     bricks: Mapping[str, Path]
     volume: Path
     own: str
+    folder: Path
 
 
 def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
@@ -75,61 +81,123 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
     """
     attempts, changes = Counter[Path](), Counter[Path]()
     unknown, failed = set[Path](), set[Path]()
+    preserved = dict[Path, Versions]()
     found = differences(mounts, children(mounts, Path()))
     # No timeout of its own: each file is given up after `ATTEMPTS` or `CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
     while found:
         is_overdue = next(pauses) > HEAL_TIMEOUT_S
         before, found = found, differences(mounts, found)
+        due = dict[Path, Versions]()
         for path, versions in list(found.items()):
             if versions != before.get(path):
                 changes[path] += 1
             elif attempts[path] >= ATTEMPTS and is_overdue:
                 failed.add(path)
             else:
-                known = is_known(mounts, path.parent if MISSING in versions.values() else path)
-                if not known and not attempts[path]:
+                if not attempts[path] and not is_known(mounts, path, versions):
                     unknown.add(path)
-                if [brick for brick, version in versions.items() if version != MISSING] == [mounts.own]:
-                    remove_unfinished(mounts.bricks[mounts.own] / path)
-                heal(mounts, path, outvoted(versions) if attempts[path] and not known else ())
+                due[path] = versions
                 attempts[path] += 1
             if path in failed or changes[path] > CHANGES:
                 del found[path]
+        repair(mounts, due, preserved)
     return sorted(map(str, unknown - failed)), sorted(map(str, failed))
 
 
-def is_known(mounts: Mounts, path: Path) -> bool:
-    """Tell whether the engine has marked a file or directory as one that some brick lacks a change of."""
+def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
+    """Have the majority's version replace the other one, once that is in the quarantine. Raises OSError.
+
+    ``preserved``: the differences whose losers are there already; it is updated.
+    """
+    losers = dict[Path, list[str]]()
+    own = mounts.bricks[mounts.own]
+    for path, versions in due.items():
+        holders = [brick for brick, version in versions.items() if version != MISSING]
+        if holders == [mounts.own] and handles.is_unfinished(own / path):
+            handles.remove(own, own / path)
+        elif is_known(mounts, path, versions):
+            heal(mounts, path)
+        elif wrong := outvoted(versions):
+            losers[path] = wrong
+    copies = dict[str, tuple[Path, list[Path]]]()
+    for path, wrong in losers.items():
+        for brick in wrong:
+            if _has_contents(due[path][brick]) and preserved.get(path) != due[path]:
+                copies.setdefault(brick, (mounts.bricks[brick], []))[1].append(path)
+    if preserve(mounts.folder, copies):
+        preserved.update({path: due[path] for path in losers})
+    # The copies took time, in which an application may have written. Removals come first: a directory whose rename
+    # was cut off cannot have both names.
+    current = differences(mounts, losers, descend=False)
+    for path in sorted(losers, key=lambda path: due[path][losers[path][0]] == MISSING):
+        versions = due[path]
+        is_safe = preserved.get(path) == versions or not any(_has_contents(versions[brick]) for brick in losers[path])
+        if is_safe and current.get(path) == versions and not is_known(mounts, path, versions):
+            overrule(mounts, path, versions, losers[path])
+
+
+def _has_contents(version: Version) -> bool:
+    return version == PRESENT or version.kind == "link" or (version.kind == "file" and version.size_bytes > 0)
+
+
+def is_known(mounts: Mounts, path: Path, versions: Versions) -> bool:
+    """Tell whether the engine has marked a difference, and so knows better than a vote. Raises OSError."""
+    marked_path = path.parent if MISSING in versions.values() else path
     marks = set(map(mark_of, mounts.bricks))
-    with suppress(OSError):
-        return any(is_marked(top / path, marks) for top in mounts.bricks.values())
-    return False
+    readable = [top for brick, top in mounts.bricks.items() if versions[brick].kind != "unreadable"]
+    try:
+        return not readable or any(is_marked(top / marked_path, marks) for top in readable)
+    except OSError as error:
+        if _is_gone(error):
+            return True
+        raise
 
 
 def outvoted(versions: Versions) -> list[str]:
-    """Return the bricks of a file whose contents differ from those of a majority.
+    """Return the bricks whose version differs from that of a majority; none if there is no majority.
 
-    None where sizes differ: a power cut can only shorten a file, so the engine takes the longest.
+    Empty files outvote no contents: disks that lose their caches in one power cut agree on those.
     """
     ((common, votes),) = Counter(versions.values()).most_common(1)
-    sizes = {each.size_bytes for each in versions.values()}
-    if common.kind != "file" or 2 * votes <= len(versions) or len(sizes) > 1:
+    if common.kind == "unreadable" or 2 * votes <= len(versions):
         return []
+    filled = [version for version in versions.values() if version.kind == "file" and version.size_bytes]
+    if common.kind == "file" and not common.size_bytes and filled:
+        common = filled[0]
     return [brick for brick, version in versions.items() if version != common]
 
 
-def heal(mounts: Mounts, path: Path, wrong: Collection[str]) -> None:
-    """Have the engine heal a file, after telling it which bricks are wrong, if any."""
+def overrule(mounts: Mounts, path: Path, versions: Versions, wrong: Collection[str]) -> None:
+    """Give the wrong bricks the version of the others. The next comparison tells whether that has worked."""
+    right = [brick for brick in versions if brick not in wrong]
+    winner = versions[right[0]]
+    with suppress(OSError):
+        for brick in wrong:
+            top = mounts.bricks[brick]
+            if winner == MISSING and brick == mounts.own:
+                handles.remove(top, top / path)
+            elif winner == MISSING:
+                files.discard(top / path)
+            elif winner.permissions and replace(versions[brick], permissions=winner.permissions) == winner:
+                mode, user, group = winner.permissions
+                os.lchown(top / path, user, group)
+                (top / path).chmod(stat.S_IMODE(mode))
+            elif winner.kind == "file" and versions[brick] != MISSING:
+                for source in right:
+                    os.setxattr(mounts.bricks[source] / path, mark_of(brick), LACKS_CONTENTS, follow_symlinks=False)
+        heal(mounts, path)
+
+
+def heal(mounts: Mounts, path: Path) -> None:
+    """Have the engine heal an entry by its marks. Without any, it creates what is missing and takes the longest."""
     # It answers with an error also when it has healed; the next comparison tells.
     with suppress(OSError):
-        for right, brick in product(mounts.bricks.keys() - wrong, wrong):
-            os.setxattr(mounts.bricks[right] / path, mark_of(brick), LACKS_CONTENTS, follow_symlinks=False)
         os.getxattr(mounts.volume / path, HEAL_SPLIT_BRAIN, follow_symlinks=False)
 
 
-def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
-    """Return what differs among these paths and below them."""
+def differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True) -> dict[Path, Versions]:
+    """Return what differs among these paths, and with ``descend`` below them."""
     found, left = dict[Path, Versions](), list(paths)
     look = partial(_versions, mounts, lru_cache(maxsize=64)(_names))
     with ThreadPoolExecutor(READERS) as pool:
@@ -137,9 +205,9 @@ def differences(mounts: Mounts, paths: Iterable[Path]) -> dict[Path, Versions]:
             batch, left = left[-BATCH:], left[:-BATCH]
             for path, versions in zip(batch, pool.map(look, batch), strict=True):
                 distinct = set(versions.values())
-                if distinct == {DIRECTORY}:
+                if descend and all(version.kind == "directory" for version in distinct):
                     left += children(mounts, path)
-                elif len(distinct) > 1 or distinct.pop().kind == "unreadable":
+                if len(distinct) > 1 or distinct.pop().kind == "unreadable":
                     found[path] = versions
     return found
 
@@ -182,17 +250,17 @@ def _version(path: Path, read: bool = True) -> Version:
     size_bytes = 0
     try:
         found = path.lstat()
-        size_bytes = found.st_size
+        size_bytes, permissions = found.st_size, (found.st_mode, found.st_uid, found.st_gid)
         if stat.S_ISDIR(found.st_mode):
-            return DIRECTORY
+            return Version("directory", permissions=permissions)
         if stat.S_ISLNK(found.st_mode):
             return Version("link", content=str(path.readlink()))
         if not stat.S_ISREG(found.st_mode):
             return PRESENT
         if not read:
-            return Version("file", size_bytes)
+            return Version("file", size_bytes, permissions=permissions)
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
-            return Version("file", size_bytes, hashlib.file_digest(file, "sha256").hexdigest())
+            return Version("file", size_bytes, hashlib.file_digest(file, "sha256").hexdigest(), permissions)
     except OSError as error:
         if error.errno == errno.ENOTCONN:
             raise

@@ -9,6 +9,8 @@ from holdfast.host.waiting import polls
 
 FACTS = Path("/etc/glusterfs/holdfast.json")
 STATE = Path("/var/lib/glusterd")
+# Says why the brick may not start yet.
+HELD_BACK = Path("/run/gluster/held-back")
 # At the top of a brick, names that begin so are the engine's own.
 INTERNAL = ".glusterfs"
 # A change needs all servers. It fails beside another change, until a dead server is known to be dead, and until the
@@ -58,6 +60,11 @@ def brick_files() -> list[Path]:
     """Return the engine's file for each brick that the volume has now. Its name is the host, a colon, and more."""
     folder = STATE / "vols" / facts().volume / "bricks"
     return [folder / text for name, text in volume_info().items() if name.startswith("brick-")]
+
+
+def brick_names() -> dict[str, str]:
+    """Return the engine's name for the brick of each host, such as ``uploads-client-0``."""
+    return {brick["hostname"]: brick["brick-id"] for brick in map(settings, brick_files()) if brick}
 
 
 def is_replicated() -> bool:

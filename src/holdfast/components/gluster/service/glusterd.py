@@ -15,7 +15,7 @@ from . import scrubbing
 from .durability import make_synchronous
 from .facts import POLL_S, STATE, brick_files, facts
 from .identity import identify
-from .volume import has_brick, is_started
+from .volume import has_brick, is_serving, is_started
 
 EXIT_TIMEOUT_S, COMMAND_TIMEOUT_S = 30.0, 300.0
 # So long after its own start glusterd has started the brick process.
@@ -76,8 +76,7 @@ def revive(unit: str) -> None:
 
 def is_unserved(unit: str) -> bool:
     """Tell whether the daemon runs and this server has a brick, but no process serves it."""
-    is_gone = commands.run(("pidof", "glusterfsd"), COMMAND_TIMEOUT_S).exit_code == 1
-    return is_gone and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
+    return not is_serving() and is_started() and has_brick() and commands.systemctl("is-active", unit).ok
 
 
 def stop_cleanly() -> None:

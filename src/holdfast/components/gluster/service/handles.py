@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from holdfast.host import files
+
 from .facts import INTERNAL
 
 GFID = "trusted.gfid"
@@ -19,6 +21,7 @@ GFID = "trusted.gfid"
 DUE = Path("/run/holdfast-files-upkeep.handles-due")
 # While the engine makes, moves or deletes an entry, that has no handle either; but not for so long.
 SETTLE_S = 1.5
+NAME_AND_HANDLE = 2
 
 
 def restore(brick: Path) -> list[str]:
@@ -35,19 +38,42 @@ def restore(brick: Path) -> list[str]:
     return restored
 
 
-def remove_unfinished(entry: Path) -> None:
-    """Remove an entry of this server's brick whose creation was cut off: it has neither an id nor contents.
+def remove(brick: Path, entry: Path) -> None:
+    """Remove an entry of this server's brick, with all in it and their handles. Raises OSError.
 
-    Only for one that no other brick has. The engine cannot delete it, and never finishes healing its directory.
+    The engine cannot delete an entry whose creation was cut off before it had a gfid.
     """
+    is_folder = stat.S_ISDIR(entry.lstat().st_mode)
+    for child in list(entry.iterdir()) if is_folder else ():
+        remove(brick, child)
+    # A file keeps its handle while it has another name.
+    if (is_folder or entry.lstat().st_nlink <= NAME_AND_HANDLE) and _has_gfid(entry):
+        handle_of(brick, gfid_of(entry)).unlink(missing_ok=True)
+    files.discard(entry)
+
+
+def is_unfinished(entry: Path) -> bool:
+    """Tell whether the creation of an entry was cut off: it has neither a gfid nor contents."""
     with suppress(OSError):
-        found = entry.lstat()
-        if GFID in os.listxattr(entry, follow_symlinks=False):
-            return
-        if stat.S_ISDIR(found.st_mode):
-            entry.rmdir()
-        elif not (stat.S_ISREG(found.st_mode) and found.st_size):
-            entry.unlink()
+        status = entry.lstat()
+        if stat.S_ISDIR(status.st_mode):
+            return not _has_gfid(entry) and not any(entry.iterdir())
+        return not _has_gfid(entry) and not (stat.S_ISREG(status.st_mode) and status.st_size)
+    return False
+
+
+def gfid_of(entry: Path | str) -> str:
+    """Return the gfid of an entry. Raises OSError."""
+    return str(uuid.UUID(bytes=os.getxattr(entry, GFID, follow_symlinks=False)))
+
+
+def handle_of(brick: Path, gfid: str) -> Path:
+    """Return the path of a handle. Raises ValueError for anything but a gfid."""
+    return brick / INTERNAL / _place(str(uuid.UUID(gfid)))
+
+
+def _has_gfid(entry: Path) -> bool:
+    return GFID in os.listxattr(entry, follow_symlinks=False)
 
 
 def _entries(brick: Path) -> Iterator[Path]:
@@ -59,15 +85,14 @@ def _entries(brick: Path) -> Iterator[Path]:
 
 def _missing_handle(brick: Path, entry: Path) -> Path | None:
     try:
-        handle = brick / INTERNAL / _place(entry)
+        handle = handle_of(brick, gfid_of(entry))
     except OSError:
         # It is gone; or it has no id yet, and the engine gives it both at the next lookup.
         return None
     return None if os.path.lexists(handle) else handle
 
 
-def _place(entry: Path) -> str:
-    gfid = str(uuid.UUID(bytes=os.getxattr(entry, GFID, follow_symlinks=False)))
+def _place(gfid: str) -> str:
     return f"{gfid[:2]}/{gfid[2:4]}/{gfid}"
 
 
@@ -75,6 +100,6 @@ def _link(entry: Path, handle: Path) -> None:
     """Do as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
     handle.parent.mkdir(0o700, parents=True, exist_ok=True)
     if stat.S_ISDIR(entry.lstat().st_mode):
-        handle.symlink_to(f"../../{_place(entry.parent)}/{entry.name}")
+        handle.symlink_to(f"../../{_place(gfid_of(entry.parent))}/{entry.name}")
     else:
         os.link(entry, handle, follow_symlinks=False)

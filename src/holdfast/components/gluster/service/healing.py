@@ -4,8 +4,10 @@ The other bricks mark each such file with an attribute, and list it in an index.
 """
 
 import os
+import struct
 from collections.abc import Collection
 from pathlib import Path
+from typing import NamedTuple
 
 from holdfast.host import files
 
@@ -17,6 +19,28 @@ INDEX = ".glusterfs/indices/xattrop"
 BY_ID = ".glusterfs/[0-9a-f][0-9a-f]/[0-9a-f][0-9a-f]/*"
 # There from just before a brick is added until `reindex` has ended: so long the index may be too short.
 REINDEX_DUE = STATE / "reindex-due"
+MARK_PREFIX, DIRTY = "trusted.afr.", "trusted.afr.dirty"
+
+
+class Pending(NamedTuple):
+    """The counters of a mark: how many changes of contents, of owner or mode, and of a directory a brick lacks."""
+
+    data: int = 0
+    metadata: int = 0
+    entries: int = 0
+
+    @classmethod
+    def unpack(cls, attribute: bytes) -> "Pending":
+        """Return the counters in the value of a mark."""
+        return cls(*struct.unpack(">3I", attribute))
+
+    def pack(self) -> bytes:
+        """Return the value of a mark with these counters."""
+        return struct.pack(">3I", *self)
+
+    def merge(self, other: "Pending") -> "Pending":
+        """Return counters that ask for all that either asks for."""
+        return Pending(*map(max, self, other))
 
 
 def pause() -> None:
@@ -76,7 +100,7 @@ def current_marks() -> set[str]:
 
 def mark_of(brick: str) -> str:
     """Return the name of the attribute that marks a file as one that a brick lacks, by the engine's name of that."""
-    return f"trusted.afr.{brick}"
+    return f"{MARK_PREFIX}{brick}"
 
 
 def is_marked(file: Path, marks: Collection[str]) -> bool:

@@ -135,7 +135,8 @@ def _mounted() -> Iterator[comparison.Mounts]:
         own = next(name for name, text in clients.items() if f"remote-host {known.own}\n" in text)
         bricks = {name: remote(text) for name, text in clients.items() if name != own}
         bricks[own] = stack.enter_context(_own_brick())
-        yield comparison.Mounts(bricks, remote("".join((*clients.values(), replication[0])), *healer), own)
+        volume = remote("".join((*clients.values(), replication[0])), *healer)
+        yield comparison.Mounts(bricks, volume, own, Path(known.copy))
 
 
 def _own_brick() -> AbstractContextManager[Path]:

@@ -1,10 +1,11 @@
 """How the folder is on this host."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from . import durability, scrubbing
-from .facts import facts
+from .facts import HELD_BACK, facts
 from .healing import is_paused, pending_heals
 from .volume import has_brick, reached
 
@@ -16,6 +17,8 @@ def status() -> dict[str, object]:
     two versions it opens each one that waits: healing hardly went on meanwhile.
     """
     known = facts()
+    with suppress(FileNotFoundError):
+        return {"mounted": False, "held_back": HELD_BACK.read_text()}
     # Not by the folder itself: it does not even say that it is one while too few bricks are in reach.
     if known.mounted not in [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]:
         return {"mounted": False}

@@ -100,10 +100,20 @@ def reaches(hosts: Iterable[str]) -> bool:
 
 def has_brick() -> bool:
     """Tell whether this server has its brick."""
+    return facts().own in brick_hosts() and has_volume_id()
+
+
+def has_volume_id() -> bool:
+    """Tell whether this server has a folder that the engine would serve as a brick."""
     try:
-        return facts().own in brick_hosts() and bool(os.getxattr(facts().copy, VOLUME_ID))
+        return bool(os.getxattr(facts().copy, VOLUME_ID))
     except OSError:
         return False
+
+
+def is_serving() -> bool:
+    """Tell whether this server's brick process runs."""
+    return commands.run(("pidof", "glusterfsd"), PEERS_TIMEOUT_S).ok
 
 
 def brick_is_made() -> bool:

@@ -1,0 +1,161 @@
+"""Before a brick is served, it is compared with the others: its disk may have gone back to a snapshot.
+
+The engine marks what a brick misses while it is away, but not what it once had and has lost. Such entries get the
+same marks here. Clients then read them from the other bricks only, and self-heal replaces them.
+"""
+
+import os
+import stat
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from holdfast.host import files, peers
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import retried
+
+from .entries import Entry, locate, read_entry, unless_gone, walk
+from .facts import HELD_BACK, INTERNAL, STATE, facts
+from .handles import gfid_of
+from .healing import INDEX, MARK_PREFIX, Pending, mark_of
+from .preserving import preserve
+from .staleness import choose_sources
+from .volume import brick_hosts, has_volume_id, is_serving
+from .witness import Request, Witness, ask
+
+# Missing at the first start after an update from 1.0.0, when the others cannot answer yet; or removed by an operator.
+REQUIRED = STATE / "comparison-required"
+# The brick process rewrites it twice a minute.
+HEALTH_CHECK = f"{INTERNAL}/health_check"
+CLOCK_TOLERANCE_S = 24 * 3600
+# After the first, systemd starts the unit again. For the second, servers that boot together wait for the last one.
+TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Stale:
+    """This brick's version of an entry, the others' versions, and what those that replace it have to mark."""
+
+    own: Entry
+    others: Mapping[Witness, Entry]
+    sources: Mapping[Witness, Pending]
+
+    def is_superseded(self) -> bool:
+        """Tell whether an application has changed the entry since this version."""
+        return all(self.others[peer].changed_ns > self.own.changed_ns for peer in self.sources)
+
+
+def admit() -> None:
+    """Return when this server's brick may be served. Raises Failed if no other server can vouch for it."""
+    cluster = facts()
+    hosts = (cluster.servers.keys() & (brick_hosts() or cluster.servers.keys())) - {cluster.own}
+    if hosts and has_volume_id() and not is_serving():
+        attempt = partial(_compare, Path(cluster.copy).resolve(), hosts, time.monotonic() + GRACE_S)
+        try:
+            retried(attempt, (Failed, *peers.TROUBLE), TIMEOUT_S if REQUIRED.exists() else 0, RETRY_S)
+        except (Failed, *peers.TROUBLE) as error:
+            if REQUIRED.exists():
+                files.replace(HELD_BACK, str(error))
+                raise Failed(f"the brick is held back, as it may be out of date: {error}") from error
+            print(f"the brick starts without a comparison: {error}")
+    files.remove(HELD_BACK)
+    if not REQUIRED.exists():
+        files.replace(REQUIRED, "")
+
+
+def _compare(brick: Path, hosts: Collection[str], grace_ends: float) -> None:
+    answers, silent = peers.ask_all(hosts, partial(_fetch_changes, brick))
+    listings = {peer: entries for peer, entries in answers.values() if peer.brick}
+    may_be_booting = time.monotonic() < grace_ends and not any(peer.is_serving for peer in listings)
+    if silent and (not listings or may_be_booting):
+        raise Failed("; ".join(f"{host} does not answer ({reason})" for host, reason in sorted(silent.items())))
+    stale = []
+    for gfid in {gfid for entries in listings.values() for gfid in entries}:
+        own = read_entry(brick, locate(brick, gfid))
+        others = {peer: entries[gfid] for peer, entries in listings.items() if gfid in entries}
+        if sources := choose_sources(own, others):
+            stale.append(Stale(own, others, sources))
+    replaced = _replaced_paths(brick, stale)
+    if not preserve(brick, {facts().own: (brick, replaced)}):
+        stale = [entry for entry in stale if entry.is_superseded()]
+        replaced = _replaced_paths(brick, stale)
+    # This side first: after an interruption, the next comparison finds only what the others have not marked.
+    for folder in (brick / path for path in replaced if stat.S_ISDIR((brick / path).lstat().st_mode)):
+        _unlist_deleted(brick, folder)
+    for entry in stale:
+        _request_heal(brick, entry)
+    files.flush(brick)
+    for host, (peer, _) in answers.items():
+        lacks = {entry.own.gfid: entry.sources[peer] for entry in stale if peer in entry.sources}
+        if lacks and not ask(host, Request(facts().own, lacks=lacks)).brick:
+            raise Failed(f"{host} has lost its brick")
+    print(f"the brick was compared with {' and '.join(sorted(answers))}: {len(stale)} entries were out of date")
+
+
+def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
+    """Return by gfid what has changed on a host, but for files that are the same here and entries that are new."""
+    entries = {}
+
+    def collect(entry: Entry) -> None:
+        with unless_gone():
+            own = read_entry(brick, locate(brick, entry.gfid))
+            if entry != own or entry.children is not None:
+                entries[entry.gfid] = entry
+
+    return ask(host, Request(facts().own, _last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
+
+
+def _last_served_at(brick: Path) -> float:
+    with suppress(FileNotFoundError):
+        if (served_at := (brick / HEALTH_CHECK).stat().st_mtime) <= time.time():
+            return served_at
+    return 0.0
+
+
+def _replaced_paths(brick: Path, stale: Collection[Stale]) -> list[Path]:
+    """Return the files that self-heal will overwrite, and the files and directories that it will delete."""
+    present = {gfid for entry in stale for peer in entry.sources for gfid in _child_gfids(entry.others[peer])}
+    replaced = {gfid for entry in stale for gfid in _child_gfids(entry.own)} - present
+    replaced |= {entry.own.gfid for entry in stale if entry.own.size_bytes}
+    paths = []
+    for path, _ in walk(brick) if replaced else ():
+        with unless_gone():
+            if gfid_of(path) in replaced:
+                paths.append(Path(path).relative_to(brick))
+    return paths
+
+
+def _child_gfids(entry: Entry) -> Collection[str]:
+    return (entry.children or {}).values()
+
+
+def _unlist_deleted(brick: Path, folder: Path) -> None:
+    """Take a deleted directory's contents out of the index: self-heal deletes them only once that is empty."""
+    for path, _ in walk(folder):
+        with unless_gone():
+            (brick / INDEX / gfid_of(path)).unlink()
+
+
+def _request_heal(brick: Path, entry: Stale) -> None:
+    """Withdraw what this brick says about the others' versions, and list the entry for this server's self-heal.
+
+    A running brick process would never drop an index entry that it has not made, so the sources get none.
+    """
+    gfid = entry.own.gfid
+    path = locate(brick, gfid)
+    for name in os.listxattr(path, follow_symlinks=False):
+        if name.startswith(MARK_PREFIX):
+            os.setxattr(path, name, Pending().pack(), follow_symlinks=False)
+    # Self-heal may copy a directory from a brick that has not marked it. It compares all names only if that brick or
+    # this one has a data counter (`afr_need_full_heal`).
+    for asker in {peer.asker for peer, lacking in entry.sources.items() if lacking.entries}:
+        os.setxattr(path, mark_of(asker), Pending(data=1).pack(), follow_symlinks=False)
+    # Clients distrust the sizes and modes in a listing only while some index has hard links. One base file for each
+    # prefix keeps their number within the file system's limit.
+    base = brick / INDEX / f"xattrop-{gfid[:2]}"
+    base.touch(mode=0)
+    with suppress(FileExistsError):
+        os.link(base, brick / INDEX / gfid)

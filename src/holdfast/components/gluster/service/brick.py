@@ -1,0 +1,36 @@
+"""gluster-brick: what needs the bricks of the other servers.
+
+gluster-brick admit          before this server's brick starts: compare it with the others
+gluster-brick witness        answer a server, at standard input, that compares its brick with this one
+gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
+"""
+
+# Not part of gluster-tool: probes start that all day, and would load TLS each time.
+
+import sys
+
+from holdfast.host.errors import Failed
+
+from .admission import admit
+from .rebuilding import rebuild
+from .witness import serve
+
+
+def main(*arguments: str) -> None:
+    """Run a command. A failure ends the program with its message."""
+    try:
+        match arguments:
+            case ("admit",):
+                admit()
+            case ("witness",):
+                serve()
+            case ("rebuild", unit):
+                rebuild(unit)
+            case _:
+                sys.exit(__doc__)
+    except (Failed, OSError) as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,38 @@
+"""Copies of what a repair is about to overwrite or delete, in the quarantine beside this server's brick."""
+
+import os
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+from holdfast.host import commands, disks, files, quarantine
+from holdfast.host.errors import Failed
+
+COPY = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
+COPY_TIMEOUT_S = 1800.0
+
+
+def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
+    """Copy files into one new entry of a brick's quarantine. Returns False, and keeps none, unless all fit.
+
+    ``losers``: by a name for each brick, where it is mounted and the relative paths in it.
+    """
+    folder = quarantine.beside(brick)
+    originals = [top / path for top, paths in losers.values() for path in paths]
+    if not originals:
+        return True
+    try:
+        size_bytes = sum(map(quarantine.disk_usage_bytes, originals))
+        if size_bytes > quarantine.limit_bytes(brick) or disks.refuses_copy(brick, size_bytes):
+            raise quarantine.NoSpaceError(f"it has no space for {size_bytes:,} bytes")
+        with files.scratch(folder) as draft:
+            for name, (top, paths) in losers.items():
+                (draft / name).mkdir()
+                argv = ("xargs", "--null", "--no-run-if-empty", *COPY, f"--target-directory={draft / name}", "--")
+                commands.output(argv, COPY_TIMEOUT_S, feed=b"\0".join(map(os.fsencode, paths)), cwd=top)
+            files.move(draft, entry := quarantine.add_entry(folder))
+        quarantine.trim(folder)
+    except (Failed, OSError) as error:
+        print(f"cannot keep {len(originals)} entries in {folder}: {str(error)!a}")
+        return False
+    print(f"the former versions of {len(originals)} entries are in {entry}")
+    return True

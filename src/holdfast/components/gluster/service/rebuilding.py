@@ -1,0 +1,68 @@
+"""Replacing this server's brick with a new copy from the others, at the operator's request."""
+
+import os
+from itertools import pairwise
+from pathlib import Path
+
+from holdfast.host import commands, files, peers, quarantine
+from holdfast.host.errors import Failed
+from holdfast.host.waiting import FOREVER, polls
+
+from .entries import locate, read_entry, unless_gone
+from .facts import facts
+from .glusterd import COMMAND_TIMEOUT_S
+from .healing import INDEX
+from .volume import VOLUME_ID, has_volume_id, make_brick
+from .witness import Request, Witness, ask
+
+HEAL_POLL_S = 5.0
+
+
+def rebuild(unit: str) -> None:
+    """Quarantine the brick, and wait until a new one has all files. ``unit``: glusterd's. Raises Failed, OSError."""
+    brick = Path(facts().copy)
+    donors = {donor.brick for donor in _ask_donors()}
+    if not donors or _is_only_source(brick, donors):
+        raise Failed(f"{brick} has files that no other server has: it is not rebuilt")
+    try:
+        commands.systemctl("stop", unit, timeout_s=COMMAND_TIMEOUT_S).checked()
+        if brick.exists():
+            _discard(brick)
+    finally:
+        commands.systemctl("start", "--no-block", unit)
+    make_brick()
+    # The operator's task has the timeout. One count can miss an entry that moves from one index to the other.
+    counts = (sum(donor.pending_heals for donor in _ask_donors()) for _ in polls(FOREVER, HEAL_POLL_S))
+    for before, now in pairwise(counts):
+        if before == now == 0:
+            return
+        if now != before:
+            print(f"{now} entries wait to be copied", flush=True)
+
+
+def _ask_donors() -> list[Witness]:
+    hosts = facts().servers.keys() - {facts().own}
+    answers, _ = peers.ask_all(hosts, lambda host: ask(host, Request(host)))
+    if absent := [host for host in sorted(hosts) if host not in answers or not answers[host].is_serving]:
+        raise Failed(f"a rebuild needs all other bricks, and that on {absent[0]} is not in service")
+    return list(answers.values())
+
+
+def _is_only_source(brick: Path, donors: set[str]) -> bool:
+    for link in (brick / INDEX).glob("[0-9a-f]*"):
+        with unless_gone():
+            if donors <= read_entry(brick, locate(brick, link.name)).marks.keys():
+                return True
+    return False
+
+
+def _discard(brick: Path) -> None:
+    try:
+        print(f"the former brick is in {quarantine.keep(brick, quarantine.beside(brick))}")
+    except quarantine.NoSpaceError as error:
+        print(f"{error}. It is deleted")
+        # A brick that is half deleted must never be served.
+        if has_volume_id():
+            os.removexattr(brick, VOLUME_ID)
+            files.flush(brick)
+        files.remove(brick)

@@ -1,0 +1,100 @@
+"""Answers a server whose brick is about to start: what has changed here, and marks what it lacks.
+
+It works on the disk, not through the engine: after a power cut of all servers, no brick is served yet.
+"""
+
+import os
+import socket
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from holdfast.host import files, peers
+
+from .entries import Entry, locate, read_entry, unless_gone, walk
+from .facts import brick_names, facts
+from .healing import Pending, mark_of, pending_heals
+from .volume import has_brick, is_serving
+
+PORT, TLS = 24011, "/etc/glusterfs/tls"
+CONNECT_TIMEOUT_S, SILENCE_TIMEOUT_S = 10.0, 120.0
+# A directory travels as one line, with all its names.
+MAX_LINE_BYTES = 2**29
+ENTRIES_PER_HEARTBEAT = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """``since``: list what has changed from then on (Unix time). ``lacks``: by gfid, what to mark for ``host``."""
+
+    host: str
+    since: float | None = None
+    lacks: Mapping[str, Pending] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Witness:
+    """The last line of an answer. ``brick``, ``asker``: the engine's names for both bricks; "" if one is missing."""
+
+    brick: str
+    asker: str
+    is_serving: bool = False
+    pending_heals: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One line of an answer. An empty one says that the witness is still searching."""
+
+    entry: Entry | None = None
+    witness: Witness | None = None
+
+
+def ask(host: str, request: Request, on_entry: Callable[[Entry], None] = lambda _: None) -> Witness:
+    """Send a request to another server, and pass on each entry of its answer. Raises one of `peers.TROUBLE`."""
+    with peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S) as link:
+        peers.send(link, request)
+        lines = peers.receive(Line, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES)
+        while not (line := next(lines)).witness:
+            if line.entry:
+                on_entry(line.entry)
+        return line.witness
+
+
+def serve() -> None:
+    """Answer the connection at standard input. Raises OSError without certificates."""
+    peers.Server(TLS, _answer, SILENCE_TIMEOUT_S).answer(socket.socket(fileno=0))
+
+
+def _answer(link: socket.socket) -> None:
+    request = next(peers.receive(Request, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
+    brick, names = Path(facts().copy).resolve(), brick_names()
+    if not has_brick() or not {request.host, facts().own} <= names.keys():
+        peers.send(link, Line(witness=Witness("", "")))
+        return
+    witness = Witness(names[facts().own], names[request.host], is_serving(), pending_heals(brick))
+    if request.since is not None:
+        for count, (path, changed_at) in enumerate(walk(brick)):
+            if changed_at >= request.since:
+                with unless_gone():
+                    peers.send(link, Line(read_entry(brick, Path(path))))
+            elif count % ENTRIES_PER_HEARTBEAT == 0:
+                peers.send(link, Line())
+    # Twice: the brick process may just have read a mark, and write its old counters back.
+    for _ in range(2 if request.lacks else 0):
+        for gfid, lacking in request.lacks.items():
+            with unless_gone():
+                _add_mark(locate(brick, gfid), witness.asker, lacking)
+            peers.send(link, Line())
+        files.flush(brick)
+    peers.send(link, Line(witness=witness))
+
+
+def _add_mark(path: Path, asker: str, lacking: Pending) -> None:
+    # An application may replace a directory with a link at any time.
+    with files.opened(path.parent) as folder:
+        target, counters = f"/proc/self/fd/{folder}/{path.name}", Pending()
+        with unless_gone():
+            counters = Pending.unpack(os.getxattr(target, mark_of(asker), follow_symlinks=False))
+        if (merged := counters.merge(lacking)) != counters:
+            os.setxattr(target, mark_of(asker), merged.pack(), follow_symlinks=False)
