@@ -23,7 +23,9 @@ def declare(spec: Spec, _layer: Layer, host: Host) -> Declaration:
     public = [other.public for other in spec.hosts if spec.wireguard and other != host]
     networks = tuple(f"{address}/32" for address in (*public, *_notify_until(spec)))
     admissions = (Admission(PORT, networks, REASON),) if networks else ()
-    return Declaration(peers=() if spec.wireguard else (Peer(PORT, REASON),), ports=(PORT,), admissions=admissions)
+    # Transient, so that no diagnosis tries the port: each connection starts a program.
+    peers = () if spec.wireguard else (Peer(PORT, REASON, transient=True),)
+    return Declaration(peers=peers, ports=(PORT,), admissions=admissions)
 
 
 def lockout_parts(context: Context) -> Iterator[Part]:

@@ -16,11 +16,11 @@ from holdfast.host.errors import Failed
 from .facts import Facts, read_facts
 from .postmaster import remove_stale_pid_file
 from .recovery import FETCH_TIMEOUT_S, Recovery
-from .sessions import SUPERUSER, run
+from .sessions import SUPERUSER
+from .wal import Control, dump_wal, read_control
 
 SEGMENT = re.compile("[0-9A-F]{24}")
 COMMIT = re.compile(r"^rmgr: Transaction .*? desc: COMMIT (\S+ \S+ UTC)", re.MULTILINE)
-PLAIN = {"LC_ALL": "C", "TZ": "UTC"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,33 +57,26 @@ def written_segments(facts: Facts) -> list[Path]:
 def last_commit(facts: Facts, segments: list[Path]) -> str:
     """Return the time of the last commit in segments that are given newest first; "" if they have none."""
     for segment in segments:
-        # It ends with an error where the WAL ends.
-        if times := COMMIT.findall(run(f"{facts.programs}/pg_waldump", "-rTransaction", segment, env=PLAIN).stdout):
+        if times := COMMIT.findall(dump_wal(facts, segment, "--rmgr=Transaction")):
             return str(times[-1])
     return ""
 
 
-def read_control(facts: Facts, field: str) -> str:
-    """Return a field of pg_control. Raises Failed."""
-    lines = run(f"{facts.programs}/pg_controldata", facts.data, env=PLAIN).checked().splitlines()
-    return next(line.partition(":")[2].strip() for line in lines if line.startswith(field))
-
-
-def is_replica(facts: Facts) -> bool:
-    """Tell whether the server itself knows how far its pages are, and so refuses a timeline that does not fit."""
-    return read_control(facts, "Database cluster state") in ("in archive recovery", "shut down in recovery")
+def require_complete_copy(facts: Facts) -> Control:
+    """Return the control file. Raises Failed if no server may start with this data."""
+    unfinished = (Path(facts.data, "backup_label"), Path(f"{facts.data}.rewinding"), Path(facts.unfinished))
+    if not (control := read_control(facts)) or any(path.exists() for path in unfinished):
+        raise Failed(f"{facts.data} is incomplete: it was being copied, rewound or restored")
+    return control
 
 
 def assess(facts: Facts) -> None:
     """Print how far this copy and the archive reach. Raises Failed for an incomplete copy."""
-    data = Path(facts.data)
-    unfinished = (data / "backup_label", Path(f"{data}.rewinding"), Path(facts.unfinished))
-    if not (data / "global/pg_control").exists() or any(path.exists() for path in unfinished):
-        raise Failed(f"{data} is incomplete: it was being copied, rewound or restored")
+    control = require_complete_copy(facts)
     segments, archive = written_segments(facts), read_archive_end(facts)
-    until = last_commit(facts, segments) or f"{read_control(facts, 'Time of latest checkpoint')} UTC"
+    until = last_commit(facts, segments) or f"{control.checkpoint_time} UTC"
     print(f"{facts.name} has the commits up to {until}; any later ones may be lost")
-    if Path(f"{data}.corrupt").exists():
+    if facts.corrupt.exists():
         print("THIS COPY HAS DAMAGED PAGES: restore a backup afterwards")
     print(compare(segments[0].name, archive.segment))
     for reason in archive.silent:
@@ -109,7 +102,8 @@ def detach(facts: Facts) -> None:
     data, archive = Path(facts.data), read_archive_end(facts)
     remove_stale_pid_file(data)
     own_timeline = str(int(written_segments(facts)[0].name[:8], 16))
-    timelines = ("latest", own_timeline) if is_replica(facts) else (own_timeline,)
+    # Only a replica knows how far its pages are, and so refuses a timeline that forked before that.
+    timelines = (own_timeline,) if require_complete_copy(facts).was_primary else ("latest", own_timeline)
     files.replace(data / "recovery.signal", "", 0o600)
     files.remove(data / "standby.signal")
     with TemporaryDirectory() as private:

@@ -12,7 +12,7 @@ from .facts import Facts
 from .postmaster import PID_LINE, pid_file_number
 from .sessions import run
 
-ENGLISH = {"LC_ALL": "C"}
+ENGLISH = {"LC_ALL": "C", "TZ": "UTC"}
 CONTROL_BYTES = 8192
 # During a conflict with a query, the title ends in " waiting" and does not match.
 STARTUP_TITLE = re.compile(r"postgres: \S+: startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})")
@@ -26,6 +26,7 @@ class Control:
     timeline: int
     checkpoint_lsn: int
     was_primary: bool
+    checkpoint_time: str = ""
 
 
 def parse_lsn(text: str) -> int:
@@ -53,6 +54,7 @@ def read_control(facts: Facts) -> Control | None:
         timeline=int(fields["Latest checkpoint's TimeLineID"]),
         checkpoint_lsn=parse_lsn(fields["Latest checkpoint location"]),
         was_primary=fields["Database cluster state"] not in ("in archive recovery", "shut down in recovery"),
+        checkpoint_time=fields["Time of latest checkpoint"],
     )
 
 
