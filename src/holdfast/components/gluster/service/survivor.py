@@ -2,24 +2,16 @@
 
 import os
 import stat
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
 from holdfast.host import files
 from holdfast.host.errors import Failed
 
-from .facts import INTERNAL, STATE, facts
-from .healing import INDEX, REINDEX_DUE, mark_of
+from .entries import walk
+from .facts import STATE, facts
+from .healing import INDEX, MARK_PREFIX, REINDEX_DUE
 from .volume import has_brick
-
-
-def walk_brick(brick: Path) -> Iterator[Path]:
-    """Yield what applications have stored in a brick. No link is followed."""
-    for folder, subfolders, names in os.walk(brick):
-        if folder == str(brick):
-            subfolders[:] = [name for name in subfolders if not name.startswith(INTERNAL)]
-        yield from (Path(folder, name) for name in (*subfolders, *names))
 
 
 def assess() -> None:
@@ -28,7 +20,7 @@ def assess() -> None:
     if not has_brick():
         raise Failed(f"{brick} is no copy of the shared files: is its disk mounted?")
     # Folders only: applications often set the times of files.
-    statuses = map(os.lstat, (brick, *walk_brick(brick)))
+    statuses = (os.lstat(path) for path, _ in walk(brick))
     changed = max(status.st_mtime for status in statuses if stat.S_ISDIR(status.st_mode))
     until = f"{datetime.fromtimestamp(changed, UTC):%Y-%m-%d %H:%M:%S} UTC"
     print(f"{facts().own} has the files up to {until}; any later changes may be lost")
@@ -40,10 +32,10 @@ def detach() -> None:
     """Forget the volume and what its other bricks lacked, while glusterd is stopped. The files stay."""
     brick = Path(facts().copy).resolve()
     # Bricks are numbered again, so an old mark could accuse this very brick, and let an empty one win.
-    for path in (brick, *walk_brick(brick)):
+    for path, _ in walk(brick):
         for name in os.listxattr(path, follow_symlinks=False):
-            if name.startswith(mark_of("")):
+            if name.startswith(MARK_PREFIX):
                 os.removexattr(path, name, follow_symlinks=False)
     files.flush(brick)
-    for path in ((brick / INDEX).parent, REINDEX_DUE, STATE / "vols" / facts().volume):
-        files.remove(path)
+    for state in ((brick / INDEX).parent, REINDEX_DUE, STATE / "vols" / facts().volume):
+        files.remove(state)
