@@ -11,9 +11,13 @@ from holdfast.components.gluster.readings import read_folder
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
+from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.task import Task
+from holdfast.model.warnings import Code
 from holdfast.runner.errors import RunError
+from holdfast.runner.rebuild import find_member, plan_rebuild
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
@@ -65,6 +69,32 @@ def test_a_replacement_goes_on_while_its_brick_is_healed(reached: str, is_refuse
     said = {"mounted": True, "copies": {host: host in reached for host in "abc"}, "waiting": 9, "paused": True}
     others = {Member("gluster", "a"): read_folder(Output(0, json.dumps(said)), "a")}
     assert bool(gluster.leading.irreplaceable(others)) is is_refused
+
+
+def rebuild_steps(design: Design, host: str, corrupt: str, down: tuple[str, ...] = ()) -> list[str]:
+    """Return the first word of each step that rebuilds a database member, while host a leads."""
+    current = readings(design, down=down)
+    for member in (Member("postgres", name) for name in corrupt):
+        current[member] = Reading(State.DEGRADED, current[member].role, warnings={Code.DATA_CORRUPT: "a bad page"})
+    operation = plan_rebuild(design, find_member(design, "database", host), current)
+    return [step.what.split()[0] for step in operation.steps if isinstance(step, Task)]
+
+
+def test_only_a_leader_switches_over_before_it_is_rebuilt(design: Design) -> None:
+    assert rebuild_steps(design, "a", corrupt="a") == ["switchover:", "rebuild"]
+    assert rebuild_steps(design, "b", corrupt="bc") == ["rebuild"]
+
+
+def test_no_member_is_rebuilt_from_a_corrupt_or_absent_one(design: Design) -> None:
+    with pytest.raises(RunError, match="no other member has a healthy copy"):
+        rebuild_steps(design, "a", corrupt="ab", down=("c",))
+    with pytest.raises(RunError, match="postgres@a is corrupt"):
+        rebuild_steps(design, "b", corrupt="ab")
+
+
+def test_a_layer_without_data_names_those_that_can_be_rebuilt(design: Design) -> None:
+    with pytest.raises(UsageError, match="these have: database"):
+        find_member(design, "edge", "a")
 
 
 OLD, NEW = HostKey("ssh-ed25519 AAAAold", "SHA256:old"), HostKey("ssh-ed25519 AAAAnew", "SHA256:new")

@@ -1,6 +1,7 @@
 """A host keeps its firewall, confines what answers other hosts, and in a lab reaches no service outside."""
 
 import time
+from collections.abc import Iterator
 
 import pytest
 
@@ -15,6 +16,7 @@ from lab.measurements import Measured
 pytestmark = pytest.mark.lab
 
 REPAIRED_WITHIN_S = 5.0
+OUTSIDE = "beyond-lab"
 DAMAGE = (
     "flush ruleset",
     "flush table inet holdfast",
@@ -47,7 +49,8 @@ def test_a_flushed_firewall_is_reloaded_and_reported(cluster: LabCluster, measur
             cluster.inside(host, "rm", "-f", RELOADED)
             started_s = time.monotonic()
             cluster.inside(host, "nft", command)
-            assert holds_within(is_repaired, REPAIRED_WITHIN_S, 0.05), command
+            with measured.in_time():
+                assert holds_within(is_repaired, REPAIRED_WITHIN_S, 0.05), command
             measured(f"reloaded after {command} (s)", time.monotonic() - started_s)
         members = cluster.healthy()["members"]
         assert [member["host"] for member in members if "FIREWALL_RELOADED" in member["warnings"]] == [host]
@@ -59,12 +62,28 @@ def test_hosts_tell_each_other_their_health_from_a_sandbox(cluster: LabCluster) 
     assert cluster.inside("a", "env", "-C", LIBRARY, "python3", "-Bc", ASK_PEERS).split() == cluster.hosts
 
 
-def test_machines_reach_no_mail_server_storage_or_database_outside(cluster: LabCluster) -> None:
+@pytest.fixture
+def outside_address() -> Iterator[str]:
+    """A host beyond the lab's bridge. It is a network namespace, so no packet leaves this computer."""
+    run(["ip", "netns", "add", OUTSIDE])
+    try:
+        run(["ip", "link", "add", OUTSIDE, "up", "type", "veth", "peer", "eth0", "netns", OUTSIDE])
+        run(["ip", "address", "add", "10.147.9.1/30", "dev", OUTSIDE])
+        run(["ip", "-netns", OUTSIDE, "address", "add", "10.147.9.2/30", "dev", "eth0"])
+        run(["ip", "-netns", OUTSIDE, "link", "set", "eth0", "up"])
+        yield "10.147.9.2"
+    finally:
+        run(["ip", "netns", "delete", OUTSIDE])
+
+
+def test_machines_reach_only_web_servers_outside(cluster: LabCluster, outside_address: str) -> None:
     def count_rejected() -> int:
         chain = run(["nft", "list", "chain", "ip", table_name(cluster.lab.plan.name), "downloads_only"])
         return int(chain.partition("counter packets ")[2].split()[0])
 
-    for port in (22, 587, 5432):
+    def is_rejected(port: int) -> bool:
         before = count_rejected()
-        cluster.inside("a", "curl", "--max-time", "1", f"198.51.100.77:{port}", check=False)
-        assert count_rejected() > before
+        cluster.inside("a", "curl", "--max-time", "1", f"{outside_address}:{port}", check=False)
+        return count_rejected() > before
+
+    assert list(filter(is_rejected, (443, 22, 587, 5432))) == [22, 587, 5432]
