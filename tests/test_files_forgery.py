@@ -60,7 +60,7 @@ def test_an_unsigned_backup_is_restored_once_it_is_accepted(uploads: Path, place
     (backup,) = snapshots(place)
     restic(place, "forget", *backup.attachments)
     with pytest.raises(Failed, match=f"not signed.*touch {uploads.parent}/accept-{backup.id}"):
-        files_of_new_server(uploads)
+        files_of_new_server(uploads, may_be_empty=True)
     (uploads.parent / f"accept-{backup.id}").touch()
     assert files_of_new_server(uploads) == {"old": "1"}
 
@@ -68,7 +68,9 @@ def test_an_unsigned_backup_is_restored_once_it_is_accepted(uploads: Path, place
 def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
     uploads: Path, place: settings.Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (uploads / "old").write_text("unreadable")
+    write(uploads, old="1", edited="before")
+    assert backups.back_up("app", [place], wait=SHORT_LOCK_WAIT) == {}
+    write(uploads, old="unreadable", edited="after", new="2")
     (uploads / "old").chmod(0)
     with monkeypatch.context() as patch:
         patch.setattr(backups, "without_links", lambda _: ("setpriv", "--bounding-set=-all"))
@@ -76,7 +78,7 @@ def test_an_incomplete_backup_is_flagged_and_replaces_no_complete_one(
     (listed,) = read_inventory(Output(0, records.text(backups.list_backups())))
     assert receipts.INCOMPLETE in listed.fault
     retention.expire(place)
-    assert files_of_new_server(uploads) == {"old": "1", "new": "2"}
+    assert files_of_new_server(uploads) == {"old": "1", "edited": "after", "new": "2"}
 
 
 def test_a_new_server_waits_for_a_repository_that_may_be_newer(uploads: Path, place: settings.Repository) -> None:

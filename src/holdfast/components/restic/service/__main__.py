@@ -10,7 +10,7 @@ restic-files serve FOLDER -- COMMAND…   run the REST server, and tell its clie
 restic-files list           the backups in every repository, as JSON
 restic-files state          upload the cluster's sealed state to the storages that this host keeps, if it is new
 restic-files first APP [--empty]   restore the folders of an application that are empty; --empty: do without
-                            repositories that do not answer, and without backups that may be forged
+                            repositories that do not answer
 restic-files restore APP TARGET [--missing]   restore its files; TARGET is a time in ISO 8601, or latest, or undo
 
 For databases that make their own backups:

@@ -250,3 +250,10 @@ def list_backups(folder: str = "") -> list[dict[str, object]]:
         }
         for listing, check in found
     ]
+
+
+def differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
+    """Tell whether two snapshots differ in their files, or in the content of one."""
+    summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
+    kinds = ("files", "dirs", "others")
+    return bool(summary["changed_files"]) or any(summary[how][kind] for how in ("added", "removed") for kind in kinds)

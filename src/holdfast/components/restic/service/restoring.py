@@ -20,7 +20,7 @@ from holdfast.host.files import flush
 from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, utc
 
-from .backups import back_up, start_upkeep, without_links
+from .backups import back_up, differ, start_upkeep, without_links
 from .progress import ROOT, interrupted, mark, progress, record
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
 from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run, snapshots
@@ -48,10 +48,10 @@ def first(name: str, may_be_empty: bool = False) -> None:
     lacking = tuple(each for each in own.folders if each in interrupted(name) or is_empty(Path(each)))
     if lacking and (found := last_backup(name, may_be_empty)):
         parts = list(parts_of(name, found, replace(own, folders=lacking), math.inf))
-        refuse_unverified(name, parts)
+        refuse_unverified(parts)
         mark(name, *lacking)
         notes = [note for each in parts for note in restore_folders(*each, missing=False, was_empty=True)]
-        notes += add_newer_files(name, parts, math.inf)
+        notes += add_newer_files(name, parts, math.inf, missing=False)
         print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}", *notes, sep="; ")
     mark(name)
     start_upkeep()
@@ -71,7 +71,7 @@ def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | 
             # The clock of a new server may be behind all backups.
             choices = filter(None, (newest_of(name, answers, before) for before in (time.time(), math.inf)))
             found = max(choices, key=lambda choice: preference(choice[1])[:-1], default=None)
-            return None if found and may_be_empty and is_unverified(found[1]) else found
+            return None if found and (ROOT / f"reject-{found[1].id}").exists() else found
     way = f"to go on with what the others have, run this on {settings().host}: {PROGRAM} first {name} --empty"
     raise Failed(f"nobody knows whether {name} has files in these backups: {'; '.join(silent)}; {way}")
 
@@ -87,19 +87,19 @@ def is_unverified(backup: Snapshot) -> bool:
     return (may_be_forged or backup.fault == REPAIRED) and not (ROOT / f"accept-{backup.id}").exists()
 
 
-def refuse_unverified(name: str, parts: Iterable[Part]) -> None:
+def refuse_unverified(parts: Iterable[Part]) -> None:
     """Raise Failed if a restore would use a backup that `is_unverified`."""
     for repository, backup, _ in parts:
         if is_unverified(backup):
             raise Failed(
                 f"backup {backup.id} of {utc(backup.begun)} on {repository.place} {backup.fault}. If you trust it "
                 f"(version 1.0.0 signed none), run this on {settings().host}, and try again: touch "
-                f"{ROOT}/accept-{backup.id}; a new server starts without it after: {PROGRAM} first {name} --empty"
+                f"{ROOT}/accept-{backup.id}; a new server starts empty after: touch {ROOT}/reject-{backup.id}"
             )
 
 
-def add_newer_files(name: str, parts: Iterable[Part], before: float) -> Iterator[str]:
-    """Add the files that only an incomplete backup since the restored one has; yield remarks. Raises Failed."""
+def add_newer_files(name: str, parts: Iterable[Part], before: float, missing: bool) -> Iterator[str]:
+    """Lay the newest incomplete backup since the restored one over it; yield remarks. Raises Failed."""
     for repository, restored, own in parts:
         later = (backup for backup in snapshots(repository) if restored.begun < backup.begun <= before)
         wanted = (name, restored.host, False, INCOMPLETE)
@@ -107,8 +107,8 @@ def add_newer_files(name: str, parts: Iterable[Part], before: float) -> Iterator
             backup for backup in later if (backup.application, backup.host, backup.undo, backup.fault) == wanted
         ]
         if incomplete:
-            restore_folders(repository, incomplete[-1], own, missing=True)
-            yield f"new files were added from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
+            restore_folders(repository, incomplete[-1], own, missing, delete=False)
+            yield f"newer files are from the backup of {utc(incomplete[-1].begun)}, which {INCOMPLETE}"
 
 
 def newest_of(
@@ -153,7 +153,7 @@ def restore(name: str, target: str, missing: bool) -> None:
     until = {"latest": time.time(), UNDO: undo.get(name)}.get(target) or datetime.fromisoformat(target).timestamp()
     repository, backup = found = backup_for(name, target, until, folder)
     parts = list(parts_of(name, found, own, until))
-    refuse_unverified(name, parts)
+    refuse_unverified(parts)
     # Also after an interrupted restore: the application has taken uploads since.
     saved = save(name, repository, missing)
     saved_at = time.time()
@@ -169,7 +169,7 @@ def restore(name: str, target: str, missing: bool) -> None:
     stays = target == UNDO or is_repeated
     record(undo=undo if stays else undo | {name: saved_at}, unfinished=name)
     notes = [note for each in parts for note in restore_folders(*each, missing)]
-    notes += add_newer_files(name, parts, until)
+    notes += add_newer_files(name, parts, until, missing)
     if is_resumed and not missing:
         moment = datetime.fromtimestamp(saved_at, UTC).isoformat()
         notes.append(f"uploads since the interrupted restore come back with --missing --to {moment}")
@@ -205,13 +205,6 @@ def save(name: str, repository: Repository, missing: bool) -> Snapshot | None:
     return found[1] if found else None
 
 
-def differ(repository: Repository, present: Snapshot, backup: Snapshot) -> bool:
-    """Tell whether two snapshots differ in their files, or in the content of one."""
-    summary = json.loads(restic(repository, "diff", "--json", "--no-lock", present.id, backup.id).splitlines()[-1])
-    kinds = ("files", "dirs", "others")
-    return bool(summary["changed_files"]) or any(summary[how][kind] for how in ("added", "removed") for kind in kinds)
-
-
 def is_in_place(repository: Repository, backup: Snapshot, own: Application) -> bool:
     """Tell whether a restore would add, change and delete no file. Raises Failed."""
     how = (lock_option(repository), "restore", "--overwrite=always", "--delete")
@@ -240,18 +233,26 @@ def before_sharing(folder: str, own: Application, paths: Iterable[str]) -> str:
 
 
 def restore_folders(
-    repository: Repository, backup: Snapshot, own: Application, missing: bool, was_empty: bool = False
+    repository: Repository,
+    backup: Snapshot,
+    own: Application,
+    missing: bool,
+    was_empty: bool = False,
+    delete: bool = True,
 ) -> list[str]:
     """Put the files of a backup in place, or only the ``missing`` ones; return remarks on that. Raises Failed.
 
     ``was_empty``: what the folders have is from an interrupted restore, and may be half written.
+    ``delete``: remove the files that the backup lacks.
     """
     state, notes = Path("/var/lib", own.user), list[str]()
     for folder in own.folders:
         if not (source := folder if folder in backup.paths else before_sharing(folder, own, backup.paths)):
             notes.append(f"but that backup lacks {folder}, which is unchanged")
             continue
-        how: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always", "--delete")
+        how: tuple[str, ...] = ("--overwrite=never",) if missing else ("--overwrite=always",)
+        if delete and not missing:
+            how += ("--delete",)
         if source != folder:
             # What this backup lacks may be the files of other hosts.
             how = ("--overwrite=always" if was_empty else "--overwrite=never",)
@@ -298,7 +299,7 @@ def put_back(
         else:
             (beside := Path(name, "files")).mkdir()
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", beside), DATA_TIMEOUT_S)
-        as_owner(owner, beside, lambda: move_in(folder, gone, missing="--delete" not in how))
+        as_owner(owner, beside, lambda: move_in(folder, gone, missing="--overwrite=never" in how))
 
 
 def require_room(found: list[Difference], *folders: Path) -> None:
