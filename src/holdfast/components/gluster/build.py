@@ -169,7 +169,8 @@ def _server() -> Iterator[Part]:
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
     scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
     yield File(f"{UNITS}/{SCRUB}", scrub)
-    yield Unit(SERVER)
+    # As its TimeoutStartSec: the brick is compared with the others first.
+    yield Unit(SERVER, timeout_s=3600.0)
     timer = f"{UPKEEP}.timer"
     yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN), mode=0o755)
     upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)

@@ -25,6 +25,7 @@ from holdfast.host import files
 from holdfast.host.errors import Failed
 
 from . import handles, scrubbing, survivor
+from .admission import require_comparison
 from .glusterd import prepare, reload, revive, stop_cleanly
 from .healing import REINDEX_DUE, reindex
 from .relay import relay
@@ -45,6 +46,7 @@ from .volume import (
 def upkeep(unit: str) -> None:
     """Do what is due for this server's brick. Raises Failed, OSError."""
     revive(unit)
+    require_comparison()
     if REINDEX_DUE.exists():
         reindex()
     if has_brick() and scrubbing.is_due():

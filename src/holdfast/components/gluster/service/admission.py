@@ -26,7 +26,7 @@ from .staleness import choose_sources
 from .volume import brick_hosts, has_volume_id, is_serving
 from .witness import Request, Witness, ask
 
-# Missing at the first start after an update from 1.0.0, when the others cannot answer yet; or removed by an operator.
+# Missing during an update from 1.0.0, until another server can answer; or removed by an operator.
 REQUIRED = STATE / "comparison-required"
 # The brick process rewrites it twice a minute.
 HEALTH_CHECK = f"{INTERNAL}/health_check"
@@ -61,9 +61,19 @@ def admit() -> None:
                 files.replace(HELD_BACK, str(error))
                 raise Failed(f"the brick is held back, as it may be out of date: {error}") from error
             print(f"the brick starts without a comparison: {error}")
+            files.remove(HELD_BACK)
+            return
     files.remove(HELD_BACK)
     if not REQUIRED.exists():
         files.replace(REQUIRED, "")
+
+
+def require_comparison() -> None:
+    """Make the comparison mandatory for later starts, as soon as another server can answer."""
+    if not REQUIRED.exists():
+        answers, _ = peers.ask_all(facts().servers.keys() - {facts().own}, lambda host: ask(host, Request(host)))
+        if answers:
+            files.replace(REQUIRED, "")
 
 
 def _compare(brick: Path, hosts: Collection[str], grace_ends: float) -> None:
