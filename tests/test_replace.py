@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.replace import accept_host_key
+from holdfast.components.galera.readings import read_member
 from holdfast.components.gluster import component as gluster
 from holdfast.components.gluster.readings import read_folder
+from holdfast.components.postgres.readings import read_postgres
 from holdfast.design.cluster_status import irreplaceable
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
@@ -21,7 +23,7 @@ from holdfast.runner.rebuild import find_member, plan_rebuild
 from holdfast.wire.base import Address
 from holdfast.wire.known_keys import KnownKeys
 from holdfast.wire.ssh import HostKey
-from house import ROOT
+from house import COMPONENTS, ROOT
 
 ROLES = {"etcd": ("leader", "follower"), "postgres": ("leader", "replica"), "valkey": ("primary", "replica")}
 
@@ -95,6 +97,20 @@ def test_no_member_is_rebuilt_from_a_corrupt_or_absent_one(design: Design) -> No
 def test_a_layer_without_data_names_those_that_can_be_rebuilt(design: Design) -> None:
     with pytest.raises(UsageError, match="these have: database"):
         find_member(design, "edge", "a")
+
+
+@pytest.mark.parametrize(("is_alone", "state"), [(False, State.DEGRADED), (True, State.OK)])
+def test_no_gate_waits_for_a_corrupt_member_that_cannot_be_rebuilt(is_alone: bool, state: State) -> None:
+    def read_sample(engine: str, name: str) -> str:
+        return str(json.loads((COMPONENTS / engine / "samples" / f"{name}.json").read_text())["stdout"])
+
+    writer = json.loads(read_sample("galera", "member-writer")) | {"corrupt": "a bad page"}
+    for reading in (
+        read_postgres(Output(0, read_sample("postgres", "postgres-corrupt")), is_alone=is_alone),
+        read_member(Output(0, json.dumps(writer)), is_alone=is_alone),
+    ):
+        assert reading.state is state
+        assert Code.DATA_CORRUPT in reading.warnings
 
 
 OLD, NEW = HostKey("ssh-ed25519 AAAAold", "SHA256:old"), HostKey("ssh-ed25519 AAAAnew", "SHA256:new")

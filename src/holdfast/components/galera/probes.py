@@ -38,7 +38,13 @@ def probes(context: Context) -> tuple[Probe, ...]:
     url = f"https://{context.host.address}:{STATUS_PORT}/state"
     argv = ("curl", "-sS", "--header", "Holdfast-Drift: 1", "--cacert", f"{TLS}/ca.crt", url)
     rebuild = f"holdfast replace {context.host.name} --layer {context.layer.name}"
-    read = partial(read_member, rebuild=rebuild, force=" ".join(tool("force")), convert=" ".join(tool("convert")))
+    read = partial(
+        read_member,
+        rebuild=rebuild,
+        is_alone=len(context.peers) == 1,
+        force=" ".join(tool("force")),
+        convert=" ".join(tool("convert")),
+    )
     units = (UNIT, STATUS_UNIT, *((SITE_UNIT,) if context.spec.sites else ()))
     member = Probe("member", argv, read, units, REQUEST_S)
     if not store_of(context):

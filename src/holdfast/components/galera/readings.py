@@ -12,10 +12,15 @@ from holdfast.model.warnings import Code, Warned, by_code
 _DONOR, _SYNCED = 2, 4
 
 
-def read_member(output: Output, force: str = "", convert: str = "", rebuild: str = "") -> Reading:
-    """Read what a member tells of itself. The other arguments are the commands of those names, for remedies."""
+def read_member(
+    output: Output, force: str = "", convert: str = "", rebuild: str = "", is_alone: bool = False
+) -> Reading:
+    """Read what a member tells of itself. ``force``, ``convert`` and ``rebuild`` are commands for remedies.
+
+    ``is_alone``: it cannot be rebuilt, so corruption is only a warning, for which no health gate waits.
+    """
     said = object_in(output.stdout)
-    found = _add_integrity(_read_member(output, said, force, convert), said, rebuild)
+    found = _add_integrity(_read_member(output, said, force, convert), said, rebuild, is_alone)
     if not found.role and "cluster" in said and said.get("position", -1) >= 0:
         # For `recovery.py`: who has the last commit.
         found = replace(found, facts={**found.facts, "history": said["cluster"], "position": str(said["position"])})
@@ -50,7 +55,7 @@ def _read_member(output: Output, said: dict[str, Any], force: str, convert: str)
     return Reading(State.OK, said["role"], facts=facts, warnings=by_code(_unsafe(said.get("tables", {}), convert)))
 
 
-def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str) -> Reading:
+def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str, is_alone: bool) -> Reading:
     """Add damage and drift. Accounts are only a warning: no gate must wait for what only a person can remove."""
     warnings, drift = dict(reading.warnings), state.get("drift", {})
     if settings := drift.get("settings"):
@@ -60,8 +65,9 @@ def _add_integrity(reading: Reading, state: Mapping[str, Any], rebuild: str) -> 
     if folders := " and ".join(state.get("quarantines", ())):
         warnings[Code.DATA_QUARANTINED] = f"a repair has kept old data in {folders}: delete it if nothing is missing"
     if damage := state.get("corrupt"):
-        warnings[Code.DATA_CORRUPT] = f"{damage}; rebuild this member: {rebuild}"
-        if reading.state is State.OK:
+        advice = "restore a backup: holdfast restore" if is_alone else f"rebuild this member: {rebuild}"
+        warnings[Code.DATA_CORRUPT] = f"{damage}; {advice}"
+        if reading.state is State.OK and not is_alone:
             reading = replace(reading, state=State.DEGRADED, reason=f"its data is corrupt: {damage}", remedy=rebuild)
     # With wsrep_on = OFF a member looks like a joiner.
     if settings and reading.state in (State.OK, State.STARTING):

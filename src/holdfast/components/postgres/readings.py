@@ -16,10 +16,13 @@ _CORRUPT = "its data is corrupt: a page failed its checksum"
 _STARTING = frozenset({"starting", "restarting", "initializing new cluster", "running custom bootstrap script"})
 
 
-def read_postgres(output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast replace") -> Reading:
+def read_postgres(
+    output: Output, patronictl: str = "patronictl", rebuild: str = "holdfast replace", is_alone: bool = False
+) -> Reading:
     """Read the answers, one JSON object a line: the member, the cluster, what is in the way (if anything is).
 
-    ``patronictl``: how operators call it. ``rebuild``: the command that rebuilds this member.
+    ``patronictl``: how operators call it. ``rebuild``: the command that rebuilds this member. ``is_alone``: it
+    cannot be rebuilt, so corruption is only a warning, for which no health gate waits.
     """
     answers = [object_in(line) for line in output.stdout.splitlines() if line.strip()]
     if answers and "held" in answers[0]:
@@ -30,7 +33,7 @@ def read_postgres(output: Output, patronictl: str = "patronictl", rebuild: str =
     hindrance = {key: value for each in answers[2:] for key, value in each.items()}
     if filling := _filling(own, hindrance):
         return Reading(State.STARTING, reason=filling, facts=_facts(own, cluster), lasting=True)
-    state, reason = _judge(own, cluster, hindrance)
+    state, reason = _judge(own, cluster, hindrance | {"is_corrupt": False} if is_alone else hindrance)
     return Reading(
         state,
         _role(own),

@@ -101,7 +101,9 @@ def main(facts: Facts) -> None:
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
     limit = binlog_limit(shutil.disk_usage(DATA).total, facts.parameters.read_text())
-    os.execv(LOG_FILTER, [LOG_FILTER, SERVER, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
+    # `restore --survivor` brings only the Python modules to a host of version 1.0.0.
+    command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
+    os.execv(command[0], [*command, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
 
 
 def binlog_limit(disk_bytes: int, parameters: str) -> list[str]:
