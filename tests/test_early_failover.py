@@ -7,6 +7,7 @@ from holdfast.design.errors import SpecError
 from holdfast.design.layout import layout_of
 from holdfast.design.parse import parse
 from holdfast.design.transition import phases_of
+from holdfast.model.parts import File
 
 WANTED, OFF = "early_failover: true", "early_failover: false"
 
@@ -54,4 +55,9 @@ def test_it_comes_and_goes_with_the_hosts(options: str) -> None:
 def test_an_upgrade_that_brings_it_moves_nothing_and_leaves_the_engines_alone() -> None:
     before, after = design("abc", OFF, standby="z"), design("abc", standby="z")
     assert not phases_of(layout_of(before), after, frozenset())
-    assert all(before.parts[each] == after.parts[each] for each in (*after.of("postgres"), *after.of("etcd")))
+    members = (*after.of("postgres"), *after.of("etcd"))
+    pairs = (pair for member in members for pair in zip(before.parts[member], after.parts[member], strict=True))
+    changed = {(new.path, new.unit) if isinstance(new, File) else new for old, new in pairs if old != new}
+    # The facts tell the guard to leave a hung postmaster to the watcher. Only Holdfast's own site daemon restarts.
+    site = "patroni-site.service"
+    assert changed == {("/etc/patroni/facts.json", ""), (f"/etc/systemd/system/{site}", site)}

@@ -44,7 +44,11 @@ def test_every_member_has_the_packages_and_creates_extensions_after_its_database
         packages = [each.name for each in parts if isinstance(each, Package)]
         assert {"postgresql-17-pgvector", "postgresql-17-cron"} < set(packages)
         assert packages.count("postgresql-17") == 1
-        assert [each.name for each in parts if isinstance(each, Step)][-2:] == ["roles and database", "extensions"]
+        assert [each.name for each in parts if isinstance(each, Step)][-3:] == [
+            "roles and database",
+            "undo manual settings and privileges",
+            "extensions",
+        ]
         places = {each["name"]: each["databases"] for each in content(parts, "/extensions.json")}
         assert places == {"vector": ["app"], "pg_trgm": ["app"], "pg_cron": ["jobs"]}
         assert content(parts, "/restart.json")["postgresql"]["parameters"][PRELOAD] == "pg_cron"

@@ -96,7 +96,13 @@ def test_drills_break_it_and_know_its_roles() -> None:
 
 def test_its_dumps_are_backed_up() -> None:
     kept = json.loads(text_of("restic@b", "/etc/restic/files.json"))
-    assert kept["applications"]["database"] == {"folders": [DUMPS], "user": "quill", "shared": [], "standby": []}
+    assert kept["applications"]["database"] == {
+        "folders": [DUMPS],
+        "user": "quill",
+        "shared": [],
+        "standby": [],
+        "has_outsiders": False,
+    }
     operation = back_up(DESIGN, datetime.now(UTC), frozenset())
     assert [step.member for step in operation.steps if hasattr(step, "member")] == [
         Member("restic", host) for host in HOSTS

@@ -9,12 +9,11 @@ import pytest
 from ruamel.yaml import YAML
 
 import holdfast.cli
-from holdfast.cli.common import open_design
+from holdfast.cli.common import open_design, refuse_exits
 from holdfast.cli.lab import lab_of
 from holdfast.components import registry
 from holdfast.design.design import make_design
 from holdfast.design.errors import SpecError
-from holdfast.design.lab_exits import exits
 from holdfast.design.planning.first_file import spec_of
 from holdfast.lab import topology
 from holdfast.lab.plan import LabError
@@ -77,7 +76,8 @@ def test_a_file_fits_a_lab_with_tills_and_one_more_host(seed: int, tmp_path: Pat
     operator.edit(lambda document: with_tills(document, operator.spec))
     before = operator.spec
     assert {runtime_of(before.layers[each]) for each in tills(before)} == {file.runtime}
-    assert (exit_code("check", path), list(exits(before))) == (Exit.OK, [])
+    assert exit_code("check", path) == Exit.OK
+    refuse_exits(path, before)
     if not obstacle(Kind.ADD_HOST, before):
         operator.edit(lambda document: with_host(document, before, 2))
         assert exit_code("check", path) == Exit.OK

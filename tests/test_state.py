@@ -137,7 +137,7 @@ def test_after_a_fire_a_copy_from_the_backups_is_enough(desk: Desk, tmp_path: Pa
     assert bob.holdfast("join")[0] != Exit.OK
     assert bob.holdfast("join", "--from", str(tmp_path))[0] == Exit.ERROR
     assert bob.holdfast("join", "--from", str(copy))[0] == Exit.OK
-    assert (bob.file.parent / ".holdfast/former-layout.json").exists(), "it has the numbers of removed sites"
+    assert (bob.folder / ".holdfast/former-layout.json").exists(), "it has the numbers of removed sites"
     assert bob.line() == desk.line()
 
 

@@ -21,8 +21,8 @@ IMPOSSIBLE = {
 }
 # For a file that is only read.
 NOWHERE = {
-    "s3": "{s3: {endpoint: s3.example.org, bucket: backups, access_key: a, secret_key: a}}",
-    "sftp": "{sftp: {server: example.org, user: a, path: /a, key: a, known_hosts: a}}",
+    "s3": "{s3: {endpoint: localhost, bucket: backups, access_key: a, secret_key: a}}",
+    "sftp": "{sftp: {server: localhost, user: a, path: /a, key: a, known_hosts: a}}",
 }
 # Five hosts have roles. The application shares one with its database, as a staging copy needs.
 ROLES = {"edge": "ab", "app": "abc", "cache": "abc", "files": "abc", "database": "cde"}

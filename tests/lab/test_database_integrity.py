@@ -156,7 +156,7 @@ def test_temporary_files_cause_no_failover(database: Database) -> None:
     assert database.sql("SELECT pg_postmaster_start_time()", host) == started
 
 
-@only("postgres", reason="only PostgreSQL has early failover")
+@only("postgres", reason="Galera has neither early failover nor its fences")
 def test_without_early_failover_no_fence_stays_and_a_hung_leader_steps_down(database: Database) -> None:
     cluster, dead = database.cluster, database.leader()
     others = [host for host in cluster.hosts if host != dead]
