@@ -1,7 +1,7 @@
 """Continuing from the only server that is left.
 
-`assess` says what may be lost. `give_up` records the operator's decision. `detach` locks the lost hosts out, stops
-all members and makes their data independent. Then an ordinary apply starts an ordinary cluster of one server.
+`assess` says what may be lost. `give_up` records the operator's decision. `detach` stops all members, locks the
+lost hosts out and makes the data independent. Then an ordinary apply starts an ordinary cluster of one server.
 From `give_up` to the end of `detach` the layout names the survivor, and every other change is refused.
 """
 
@@ -149,10 +149,6 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
     with recorded(cluster.file, command, design.digest) as run:
         async with cluster.operating(run, command) as ctx:
             await cluster.keep_state(ctx, command)
-            ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
-            for stage in design.stages:
-                if system := [name for name in stage if design.components[name].system]:
-                    await converge.apply_component(ctx, *system)
             await _update_programs(ctx, survivor)
             ctx.say(f"stopping the members on {survivor}")
             # They are disabled too, so none starts with its old configuration after a power cut.
@@ -160,6 +156,11 @@ async def detach(cluster: Cluster, layout: Layout) -> None:
                 (*removal.stop_order(phase.before), *layout.members.keys() - design.components)
             ):
                 await removal.stop(ctx, Member(name, survivor))
+            # Only now: after a boot without a quorum, the host is not healthy while its members are still starting.
+            ctx.say(f"locking out {', '.join(host.name for host in phase.released)}")
+            for stage in design.stages:
+                if system := [name for name in stage if design.components[name].system]:
+                    await converge.apply_component(ctx, *system)
             for host, argv in membership.forgetting(phase):
                 if host == survivor:
                     await ctx.fleet.run(host, argv, membership.COMMAND_TIMEOUT_S)
