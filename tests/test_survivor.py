@@ -1,16 +1,20 @@
 """Continuing from one server: the rewritten file, the refusals, the comparisons and the lock-out tokens."""
 
 import json
+import os
 import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
-from holdfast.components.firewall.service.lockout import LockoutSettings, exchange
+from holdfast.components.firewall.service.lockout import LockoutSettings, exchange, notify
 from holdfast.components.galera.service import survivor as galera
 from holdfast.components.galera.service.catalog import Entry
+from holdfast.components.gluster.service.survivor import find_last_write
 from holdfast.components.postgres.service import survivor as postgres
 from holdfast.design.design import Design, make_design
 from holdfast.design.layout import layout_of
@@ -117,3 +121,24 @@ def test_wal_is_compared_by_timeline_first(timeline: int, segment: int, verdict:
 def test_binlog_numbers_count_only_within_one_history(history: str, upto: int, begun: int, is_ahead: bool) -> None:
     entry = Entry("c", "id", "binlog", "c", begun, begun, 1, 1, False, history, 0, upto)
     assert ("AHEAD" in galera.compare([entry], "own", 50, synced_at=100)) == is_ahead
+
+
+def test_a_lost_host_is_called_until_it_answers() -> None:
+    with socket.socket() as listener, ThreadPoolExecutor(1) as pool:
+        listener.bind(("127.0.0.1", 0))
+        listener.settimeout(20)
+        port = listener.getsockname()[1]
+        calling = pool.submit(notify, LockoutSettings("", port, "own", ["lost"], [], {"127.0.0.1": time.time() + 60}))
+        time.sleep(0.2)
+        listener.listen()
+        with listener.accept()[0] as link:
+            assert exchange(LockoutSettings("", port, "lost", [], [], {}), link)
+        calling.result(timeout=20)
+
+
+def test_times_in_the_future_do_not_hide_lost_uploads(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to("/etc")
+    for name, written_at in (("upload", 1000), ("postdated", time.time() + 3600), (".", 2**33)):
+        (tmp_path / name).touch()
+        os.utime(tmp_path / name, (written_at, written_at))
+    assert find_last_write(tmp_path) == 1000

@@ -24,7 +24,7 @@ from lab.measurements import Measured
 from lab.storage import sftp_storage
 from lab.tills import MARIADB, POSTGRES, TILLS, UPLOADS, Record
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.sequential]
 
 ADDRESSES = {name: f"10.144.0.{number}" for number, name in enumerate("abcdefg", start=11)}
 SPEC = f"""\
@@ -166,6 +166,8 @@ def test_a_stale_replica_continues_and_old_hosts_that_reconnect_do_no_harm(
     shop.lab.power_on("d")
 
     output = ""
+    # A test run in the background ignores SIGINT, and the command would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with shop.running("restore", "--survivor", "d", "-y") as process:
         for line in process.stderr or ():
             output += line

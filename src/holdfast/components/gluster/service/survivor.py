@@ -14,16 +14,27 @@ from .healing import INDEX, MARK_PREFIX, REINDEX_DUE
 from .volume import has_brick
 
 
+def find_last_write(brick: Path) -> float:
+    """Return the Unix time at which a file of a brick was last written; 0 without files.
+
+    Folders do not count: the root of a brick that was added later can be dated centuries ahead. Nor do files that an
+    application has dated ahead.
+    """
+    statuses = (os.lstat(path) for path, _ in walk(brick))
+    regular = (status for status in statuses if stat.S_ISREG(status.st_mode))
+    return max((status.st_mtime for status in regular if status.st_mtime <= status.st_ctime + 1), default=0)
+
+
 def assess() -> None:
     """Print how far this brick reaches. Raises Failed if there is none."""
     brick = Path(facts().copy).resolve()
     if not has_brick():
         raise Failed(f"{brick} is no copy of the shared files: is its disk mounted?")
-    # Folders only: applications often set the times of files.
-    statuses = (os.lstat(path) for path, _ in walk(brick))
-    changed = max(status.st_mtime for status in statuses if stat.S_ISDIR(status.st_mode))
-    until = f"{datetime.fromtimestamp(changed, UTC):%Y-%m-%d %H:%M:%S} UTC"
-    print(f"{facts().own} has the files up to {until}; any later changes may be lost")
+    if written_at := find_last_write(brick):
+        until = f"{datetime.fromtimestamp(written_at, UTC):%Y-%m-%d %H:%M:%S} UTC"
+        print(f"{facts().own} has the files up to {until}; any later changes may be lost")
+    else:
+        print(f"{facts().own} HAS NO FILES; any uploads may be lost")
     print("so may earlier ones, if it was still catching up after an absence: only the lost hosts knew that")
     print("files that only the backups have come back with holdfast restore --layer APP --missing --to TIME")
 
