@@ -10,7 +10,7 @@ import pytest
 from holdfast.design.design import Design, make_design
 from holdfast.design.load import load
 from holdfast.lab.image import contents, lowerdir
-from holdfast.model.parts import Certificate, File, Unit, put_values
+from holdfast.model.parts import Certificate, File, Unit, User, put_values
 from holdfast.runner import authority
 from holdfast.runner.vault import Vault
 from lab.cluster import LabCluster
@@ -55,8 +55,10 @@ exec chroot root /bin/sh /check
 def written(design: Design, file: Path, folder: Path) -> None:
     """Write all files of host a as they reach the server, and a script that has each engine check its own."""
     values = Vault.beside(file).values_for(design, authority.now())
-    checks = ["useradd --system --user-group app", "systemd-analyze verify --man=no /etc/systemd/system/app.service"]
     parts = [part for member in design.on("a") for part in design.parts[member]]
+    users = [part.name for part in parts if isinstance(part, User)]
+    checks = [f"id {name} || useradd --system --user-group {name}" for name in users]
+    checks.append("systemd-analyze verify --man=no /etc/systemd/system/app.service")
     for part in parts:
         if isinstance(part, Certificate):
             signer = authority.Pair(values[f"{part.authority}.crt"], values[f"{part.authority}.key"])
