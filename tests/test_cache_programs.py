@@ -1,5 +1,6 @@
 """The programs beside the cache: whom a server and a sentinel follow at their start, and the switchover."""
 
+import os
 import re
 import threading
 from dataclasses import replace
@@ -40,7 +41,7 @@ class Tool(Cache):
         self.manifest.parent.mkdir(exist_ok=True)
         self.manifest.touch()
         self.sentinels: dict[str, dict[str, str]] = {}
-        self.servers: dict[str, dict[str, str]] = {}
+        self.servers: dict[str, dict[str, str]] = {"10.5.0.2": {"role": "slave"}}
 
     def put(self, path: Path, text: str) -> None:
         path.write_text(text)
@@ -135,6 +136,25 @@ def test_an_empty_server_does_not_lead_while_another_may_have_data(
         tool.follows()
     tool.servers = {"10.5.0.2": EMPTY_REPLICA}
     assert tool.follows() == ""
+
+
+def restarted_replica(written_at: int) -> dict[str, str]:
+    return {"role": "slave", "master_link_down_since_seconds": "-1", "availability_zone": f"written-at-{written_at}"}
+
+
+def test_a_reverted_primary_does_not_lead(tool: Tool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "PEERS_TIMEOUT_S", 0.1)
+    os.utime(tool.manifest, (1000, 1000))
+    tool.servers = {}
+    with pytest.raises(Failed, match="may have newer data"):
+        tool.follows()
+    tool.servers = {"10.5.0.2": restarted_replica(2000), "10.5.0.3": restarted_replica(2001)}
+    with pytest.raises(Failed, match="older than its replicas'"):
+        tool.follows()
+    tool.servers["10.5.0.3"] = restarted_replica(1001)
+    assert tool.follows() == "", "one replica agrees with it"
+    tool.servers = {"10.5.0.2": restarted_replica(2000) | {"master_link_down_since_seconds": "1"}}
+    assert tool.follows() == "", "the replica's time is from before it last followed a primary"
 
 
 def test_an_empty_replica_stays_unfit_for_promotion_over_a_restart(tool: Tool) -> None:

@@ -1,10 +1,12 @@
 """A member that returns empty, damaged or with an old disk takes nothing away from the others."""
 
 import json
+import time
 from collections.abc import Iterator
 
 import pytest
 
+from holdfast.components.valkey.service.server import WRITE_TOLERANCE_S
 from holdfast.host.waiting import holds_within
 from lab.cluster import LabCluster, made_healthy, own_cluster
 from lab.measurements import Measured
@@ -84,6 +86,21 @@ def test_a_cache_primary_that_returns_empty_does_not_erase_its_replicas(cluster:
     systemctl(cluster, hosts, "stop", SERVER)
     cluster.inside(primary, "rm", "-r", DATA)
     systemctl(cluster, hosts, "start", "--no-block", SERVER, SENTINEL)
+    assert_session_everywhere(cluster)
+
+
+def test_a_cache_primary_that_is_reverted_while_all_are_off_does_not_lead(cluster: LabCluster) -> None:
+    primary, *replicas = hosts = wait_for_replication(cluster)
+    assert query_cache(cluster, primary, "SET", "session", "outdated") == "OK"
+    cluster.inside(primary, "sh", "-c", f"sleep 1; rm -rf /root/snapshot; cp -a {DATA} /root/snapshot")
+    time.sleep(WRITE_TOLERANCE_S + 2)
+    save_session(cluster)
+    systemctl(cluster, hosts, "stop", SENTINEL)
+    systemctl(cluster, hosts, "stop", SERVER)
+    cluster.inside(primary, "sh", "-c", f"rm -r {DATA}; mv /root/snapshot {DATA}")
+    systemctl(cluster, [primary], "start", "--no-block", SERVER, SENTINEL)
+    assert not holds_within(lambda: query_cache(cluster, primary, "PING") == "PONG", FAILED_OVER_S, 1.0)
+    systemctl(cluster, replicas, "start", "--no-block", SERVER, SENTINEL)
     assert_session_everywhere(cluster)
 
 

@@ -95,7 +95,8 @@ class Cache:
     def info(self, address: str) -> dict[str, str]:
         """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
-            text = self.ask(address, self.facts.port, "probe", "INFO", "replication", "persistence", "keyspace")
+            sections = ("server", "replication", "persistence", "keyspace")
+            text = self.ask(address, self.facts.port, "probe", "INFO", *sections)
         except Failed:
             return {}
         return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)

@@ -4,10 +4,13 @@ start       before it starts: write its start file, which says whom it follows
 await-copy  let the sentinels promote a replica that started empty, once it has the data
 reload      let it read its certificates and passwords again
 
-Replicas take over whatever their primary has, even nothing. So a server without a copy must not become the primary.
+Replicas take over whatever their primary has, even nothing. So a server must not become the primary without a copy,
+or with one that has gone back in time.
 """
 
 import sys
+from collections.abc import Mapping
+from pathlib import Path
 
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
@@ -24,8 +27,13 @@ UNREADABLE = (
 ELECTION_TIMEOUT_S = 4.0
 # It may have to copy all data to another disk.
 PUT_ASIDE_TIMEOUT_S = 86400.0
-# How long an empty server waits for all others, and one run of await-copy for the data.
+# How long a server that is to lead waits for all others, and one run of await-copy for the data.
 PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
+# The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
+# publishes that as its availability zone: a free text that INFO shows, and that applications cannot set.
+WRITTEN_AT = "written-at-"
+# Servers that lose power together have written their files within this time of each other.
+WRITE_TOLERANCE_S = 5
 
 
 def start(cache: Cache) -> None:
@@ -38,6 +46,8 @@ def start(cache: Cache) -> None:
     if primary == facts.own and not cache.has_copy():
         require_empty_peers(cache)
         files.remove(cache.no_copy_file)
+    elif primary == facts.own:
+        require_current_copy(cache)
     if primary != facts.own or facts.data == [facts.own]:
         # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
         argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
@@ -45,7 +55,9 @@ def start(cache: Cache) -> None:
     lines = [f"include {facts.folder}/holdfast.conf"]
     if primary != facts.own:
         lines.append(f"replicaof {primary} {facts.port}")
-        if not cache.has_copy():
+        if cache.has_copy():
+            lines.append(f"availability-zone {WRITTEN_AT}{last_write_time(cache)}")
+        else:
             cache.put(cache.no_copy_file, "")
             lines.append("replica-priority 0")
     cache.put(cache.server_file, "\n".join(lines) + "\n")
@@ -67,6 +79,41 @@ def require_empty_peers(cache: Cache) -> None:
             return
     if 2 * len(silent) >= len(cache.facts.data):
         raise Failed(f"this server is empty, and {', '.join(silent)} may have the data: start the cache there")
+
+
+def last_write_time(cache: Cache) -> int:
+    """Return the Unix time at which this server last wrote its append-only file; 0 without one."""
+    return int(max((path.lstat().st_mtime for path in Path(cache.facts.state).glob("appendonlydir/*")), default=0))
+
+
+def require_current_copy(cache: Cache) -> None:
+    """Raise Failed if most servers are silent, or if all replicas that answer have later writes than this server.
+
+    The latter happens when its disk was reverted while all were off, so that no sentinel could replace it.
+    """
+    others = [address for address in cache.facts.data if address != cache.facts.own]
+    written_at = last_write_time(cache)
+    # Of two servers, one must be able to start while the other is dead.
+    needs_answer = len(others) > 1
+    answers: list[dict[str, str]] = []
+    for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
+        answers = [fields for fields in everywhere(cache.info, others) if fields]
+        if not all(_is_ahead(fields, written_at) for fields in answers):
+            return
+        if len(answers) == len(others):
+            break
+    if answers:
+        raise Failed("this server's data are older than its replicas': waiting for the sentinels to fail over")
+    if needs_answer:
+        raise Failed(f"{', '.join(others)} may have newer data: start the cache there")
+
+
+def _is_ahead(replica: Mapping[str, str], written_at: int) -> bool:
+    """Tell from a replica's INFO whether it has started with later writes, and has had no primary since."""
+    zone = replica.get("availability_zone", "")
+    if replica.get("master_link_down_since_seconds") != "-1" or not zone.startswith(WRITTEN_AT):
+        return False
+    return int(zone.removeprefix(WRITTEN_AT)) > written_at + WRITE_TOLERANCE_S
 
 
 def await_copy(cache: Cache) -> None:
