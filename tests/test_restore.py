@@ -1,6 +1,8 @@
 """Back to an earlier moment: which one is meant, who may start meanwhile, and in which order."""
 
 import json
+import time
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -15,11 +17,14 @@ from holdfast.components.postgres.service.partial_restore import meant
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
+from holdfast.host import records, sites
+from holdfast.host.errors import Failed
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
+from holdfast.model.site_state import SiteView, Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation, open_copy, prove, refuse_moved_lead, restoration
@@ -99,6 +104,19 @@ def test_nobody_starts_before_the_restored_member_leads(
 
 def note_of(wanted: str, past: list[RestoreNote]) -> RestoreNote:
     return recovery_target.new_note(facts(), wanted, past)
+
+
+@pytest.mark.parametrize("term", [1, 3])
+def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
+    term: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    view = tmp_path / "view.json"
+    records.write(view, SiteView(time.time(), Term(term, "north"), True, {}))
+    for module in (recovery_target, sites):
+        monkeypatch.setattr(module, "VIEW", str(view))
+    assert note_of("latest", []).to == ("latest",)
+    with pytest.raises(Failed, match="--latest first") if term > 1 else nullcontext():
+        note_of("2026-12-18T11:00:00+00:00", [])
 
 
 PAST = [RestoreNote(until=f"2026-12-18T{hour}:00:00+00:00", before=before) for hour, before in ((12, 3), (14, 6))]

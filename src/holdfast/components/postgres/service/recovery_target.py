@@ -14,10 +14,11 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from holdfast.host import commands
+from holdfast.host import commands, sites
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
+from holdfast.model.site_state import VIEW
 
 from .dcs import Dcs
 from .dropped_tables import last_drop
@@ -77,9 +78,15 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
     if "@" in wanted:
         return from_other_site(facts, note, hosts)
     beats = heartbeats(facts) if hosts else []
-    lineage_at = partial(lineage_options, beats or saved_heartbeats(facts))
+    known_beats = beats or saved_heartbeats(facts)
+    lineage_at = partial(lineage_options, known_beats)
     if wanted == "latest":
         return replace(note, to=("latest", *lineage_at(math.inf)))
+    if not known_beats and have_sites_switched():
+        raise Failed(
+            "the present data are gone, so backups of a timeline that a site switch has abandoned cannot be "
+            "recognised: run holdfast restore --latest first, or put the other site in charge"
+        )
     if wanted == "before-drop":
         # The dead catalogue rows with the names must be in the files.
         try_sql(facts, "postgres", "CHECKPOINT")
@@ -101,6 +108,11 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
     note = to_time(note, at)
     lineage = () if any(has_discarded(restore, at) for restore in past) else lineage_at(at.timestamp())
     return replace(note, to=(*note.to, *lineage), timeline=timeline)
+
+
+def have_sites_switched() -> bool:
+    """Tell whether the cluster has two sites, and another one was in charge before. Raises Failed if unknown."""
+    return Path(VIEW).exists() and sites.view().term.number > 1
 
 
 def has_discarded(restore: RestoreNote, at: datetime) -> bool:
