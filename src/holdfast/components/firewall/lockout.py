@@ -42,6 +42,7 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         # The floating address leads to the cluster even when all its hosts have changed.
         "peers": [*others, spec.entry.vip] if others and spec.entry.vip else others,
         "notify_until": _notify_until(spec),
+        "sole_address": "" if others else spec.entry.vip or "",
     }
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
     text, effect = json.dumps(settings, indent=2) + "\n", Effect.RESTART if notifier else Effect.NONE

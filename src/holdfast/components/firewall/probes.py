@@ -1,17 +1,19 @@
 """Whether the tables are in the kernel."""
 
 from holdfast.components.firewall.build import NFT, OUTGOING_TABLE, UNIT
-from holdfast.components.firewall.readings import RELOADED, read_outgoing, read_table
+from holdfast.components.firewall.readings import LOCKED_OUT, LOCKOUT_MARKER, RELOADED, read_outgoing, read_table
 from holdfast.model.component import Context
 from holdfast.model.probes import Probe
 
 # Prints when the host reloaded its firewall, if that was within a day; then runs the command that follows.
 _WITH_RELOAD = '[ ! -e "$0" ] || TZ=UTC find "$0" -mtime 0 -printf "reloaded %TF %TR UTC\\n"; exec "$@"'
+_UNLESS_LOCKED_OUT = f"[ ! -e {LOCKOUT_MARKER} ] || exec echo {LOCKED_OUT}; "
 
 
 def probes(context: Context) -> tuple[Probe, ...]:
     """Ask the kernel, not the unit: somebody else may have flushed all tables."""
     ask = (NFT, "list", "chain", "inet")
-    table = Probe("table", ("sh", "-c", _WITH_RELOAD, RELOADED, *ask, "holdfast", "input"), read_table, units=(UNIT,))
+    script = _UNLESS_LOCKED_OUT + _WITH_RELOAD
+    table = Probe("table", ("sh", "-c", script, RELOADED, *ask, "holdfast", "input"), read_table, units=(UNIT,))
     outgoing = Probe("outgoing", (*ask, OUTGOING_TABLE, "output"), read_outgoing, units=(UNIT,))
     return (table, outgoing) if context.outgoing.reaches else (table,)

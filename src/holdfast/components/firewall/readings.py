@@ -7,11 +7,16 @@ from holdfast.model.warnings import Code, Warnings
 
 # Touched when the host has reloaded a flushed table.
 RELOADED = "/run/holdfast-firewall-reloaded"
+# The file that `service/lockout.py` leaves, and what the probe then prints instead of the table.
+LOCKOUT_MARKER, LOCKED_OUT = "/var/lib/holdfast/lockout/locked-out", "locked-out"
 _DROPPED = re.compile(r"counter packets (\d+) bytes \d+ comment \"all else\"")
 
 
 def read_table(output: Output) -> Reading:
     """Read the listing of the input chain."""
+    if output.stdout.strip() == LOCKED_OUT:
+        reason = "this host was given up, or is a snapshot from before the cluster grew: reinstall and replace it"
+        return Reading(State.DOWN, reason=reason)
     if output.exit_code:
         return Reading(
             State.DOWN, reason=f"the table is not in the kernel: every port is open ({_first(output.stderr)})"

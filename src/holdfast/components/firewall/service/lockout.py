@@ -4,6 +4,9 @@
 Two such hosts have a quorum of their own, so no engine would stop them. Hosts exchange the tokens of all lost hosts,
 and one that receives its own token locks itself out. Nobody else knows that token until the operator publishes it.
 
+A host whose disk is from the time when it was the only server would also start by itself, and take the floating
+address. It finds that address in use, and stays out of service.
+
 check    at boot, before the engines: ask the other hosts and the floating address
 answer   one exchange on standard input, started by a socket unit
 notify   tell the lost hosts, in case they return without a boot; ends when all have been told
@@ -33,6 +36,7 @@ class LockoutSettings:
     """``token``: this host's secret. ``revoked``: the tokens of lost hosts. ``peers``: the addresses to ask.
 
     ``notify_until``: by address of a lost host, the Unix time until which it is called. ``member``: whose units stay.
+    ``sole_address``: the floating address, if this host is the only one that may hold it.
     """
 
     member: str
@@ -41,12 +45,18 @@ class LockoutSettings:
     revoked: list[str]
     peers: list[str]
     notify_until: dict[str, float]
+    sole_address: str = ""
+
+
+def swap_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
+    """Send the revoked tokens to a peer, and return those that it knows. Raises one of `peers.TROUBLE`."""
+    peers.send(link, settings.revoked)
+    return next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
 
 
 def exchange(settings: LockoutSettings, link: socket.socket) -> bool:
     """Swap revoked tokens with a peer; return whether this host's is among them. Raises one of `peers.TROUBLE`."""
-    peers.send(link, settings.revoked)
-    tokens = next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
+    tokens = swap_tokens(settings, link)
     # By digest, so that the time of the comparison says nothing about the secret.
     return sha256(settings.token.encode()).digest() in {sha256(token.encode()).digest() for token in tokens}
 
@@ -57,9 +67,23 @@ def call(settings: LockoutSettings, address: str) -> bool:
         return exchange(settings, link)
 
 
-def lock_out(settings: LockoutSettings) -> None:
+def has_successor(settings: LockoutSettings) -> bool:
+    """Tell whether another host serves at the floating address that this one takes for its own."""
+    address = settings.sole_address
+    if not address:
+        return False
+    try:
+        with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
+            is_other_host = link.getsockname()[0] != address
+            # A lost host lacks some of the tokens. It is no successor, and locks itself out on hearing them.
+            return is_other_host and set(swap_tokens(settings, link)) >= set(settings.revoked)
+    except peers.TROUBLE:
+        return False
+
+
+def lock_out(settings: LockoutSettings, reason: str) -> None:
     """Block all traffic but SSH, and stop and disable the cluster's units. No data is touched."""
-    print("an operator has given this host up: it stays out of service until it is reinstalled", flush=True)
+    print(f"{reason}: it stays out of service until it is reinstalled", flush=True)
     units = [name for name, unit in read_ledger()["units"].items() if unit["member"] != settings.member]
     # Each step is tried whatever became of the others, and those that need no disk space come first.
     commands.run(("/usr/sbin/nft", "--file", RULES), ANSWER_TIMEOUT_S, stderr=None)
@@ -93,7 +117,9 @@ def main(verb: str) -> None:
         with suppress(*peers.TROUBLE):
             is_lost = exchange(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
     if is_lost:
-        lock_out(settings)
+        lock_out(settings, "an operator has given this host up")
+    elif verb == "check" and has_successor(settings):
+        lock_out(settings, "this host is a snapshot from the time when the cluster had no other")
 
 
 if __name__ == "__main__":
