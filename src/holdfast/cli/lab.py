@@ -14,6 +14,7 @@ from holdfast.design.lab_copy import rewritten
 from holdfast.design.load import cluster_text
 from holdfast.host import files
 from holdfast.lab import guest
+from holdfast.lab.disk import DEFAULT_SIZE_GB
 from holdfast.lab.lab import Lab, LabPlan, MachinePlan, lab_obstacle
 from holdfast.lab.owner import lab_name, topology_of
 from holdfast.lab.plan import Topology
@@ -34,6 +35,9 @@ def lab_up(
     network: Annotated[
         Topology | None, typer.Option("--network", help="Play the network of this kind of provider.")
     ] = None,
+    disk_gb: Annotated[
+        int, typer.Option("--disk-gb", min=2, max=16000, help="The disk size of new machines; others keep theirs.")
+    ] = DEFAULT_SIZE_GB,
 ) -> None:
     """Make and start one Debian 13 machine for each host; what is there already stays."""
     with under_way("run holdfast lab up again to continue, or holdfast lab down to remove the machines"):
@@ -42,7 +46,7 @@ def lab_up(
         # Before the lab's key is made: from then on the folder leads to no real server.
         _refuse_misfit(file, design.spec, topology)
         lab = new_lab(file, design, bare, topology)
-        lab.up()
+        lab.up(disk_gb)
     say(f"Next: {'holdfast lab outside, and there ' if lab.plan.plays_provider else ''}holdfast apply")
 
 

@@ -16,8 +16,7 @@ from holdfast.host.waiting import holds_within
 from holdfast.lab.computer import LABS, program, run
 from holdfast.lab.plan import LabError
 
-# The file has holes: it takes what the machine has written.
-SIZE_BYTES = 8 * 2**30
+DEFAULT_SIZE_GB = 8
 IMAGE = "disk.img"
 SNAPSHOT = "snapshot.img"
 MOUNT = "disk"
@@ -65,13 +64,16 @@ def obstacle() -> str:
     return "" if known else "the kernel of this computer does not know ext4"
 
 
-def make(place: Path) -> None:
-    """Make an empty disk in a machine's directory, where that can be done. Raises LabError."""
+def make(place: Path, size_gb: int) -> None:
+    """Make an empty disk in a machine's directory, where that can be done. Raises LabError.
+
+    The file is sparse: it takes only the space that the machine has written.
+    """
     if obstacle():
         return
     (place / MOUNT).mkdir()
     with (place / IMAGE).open("wb") as file:
-        file.truncate(SIZE_BYTES)
+        file.truncate(size_gb * 2**30)
     # Empty tables are written when they are needed: making a disk takes less than a tenth of a second so.
     lazy = "lazy_itable_init=1,lazy_journal_init=1,nodiscard"
     run(["mkfs.ext4", "-q", "-F", "-m", "0", "-E", lazy, str(place / IMAGE)])

@@ -48,8 +48,11 @@ class Lab:
         self.plan = plan
         self._say = say
 
-    def up(self) -> None:
-        """Make and start what is missing, and wait until every machine answers SSH."""
+    def up(self, disk_gb: int = disk.DEFAULT_SIZE_GB) -> None:
+        """Make and start what is missing, and wait until every machine answers SSH.
+
+        ``disk_gb``: the disk size of new machines, in GiB. Existing machines keep theirs.
+        """
         started = time.monotonic()
         if self.plan.plays_provider:
             topology.check(self.plan)
@@ -59,7 +62,7 @@ class Lab:
             self._heal()
             self._ensure_network()
             self._warn()
-            self._create_missing()
+            self._create_missing(disk_gb)
             self._start_missing(self.plan.machines)
         machines, took_s = len(self.plan.machines), time.monotonic() - started
         self._say(f"lab {self.plan.name} is up: {machines} machines answer SSH ({took_s:.1f} s)")
@@ -179,14 +182,14 @@ class Lab:
         if why := disk.obstacle():
             self._say(f"power cuts in this lab keep what was not flushed, unlike real ones: {why}")
 
-    def _create_missing(self) -> None:
+    def _create_missing(self, disk_gb: int) -> None:
         missing = [one for one in self.plan.machines if one.name not in machine.names(self.plan.name)]
         if missing:
             name = image.ensure(self.plan, self._say)
             if not self.plan.authorized_key:
                 raise LabError("new machines need an SSH key that opens them")
             for one in missing:
-                machine.create(self.plan, one, name)
+                machine.create(self.plan, one, name, disk_gb)
 
     def _start_missing(self, machines: Sequence[MachinePlan]) -> None:
         """Start those that are off, then wait until all of them answer SSH."""

@@ -98,7 +98,7 @@ def names(lab: str) -> list[str]:
     return sorted(path.name for path in (LABS / lab / "machines").glob("*") if not path.name.startswith("."))
 
 
-def create(plan: LabPlan, machine: MachinePlan, image_name: str) -> None:
+def create(plan: LabPlan, machine: MachinePlan, image_name: str, disk_gb: int) -> None:
     """Make the machine's disk with its identity: all of it or nothing."""
     host = machine.name
     place = directory(plan.name, host)
@@ -119,7 +119,7 @@ def create(plan: LabPlan, machine: MachinePlan, image_name: str) -> None:
     _write(upper / HOST_KEY, private, 0o600)
     if plan.plays_provider:
         _provision(upper, plan, machine)
-    disk.make(draft)
+    disk.make(draft, disk_gb)
     draft.rename(place)
 
 
