@@ -88,6 +88,9 @@ def php_parts(context: Context) -> Iterator[Part]:
     translator = f"{programs.LIBRARY}/{called(layer)}-htaccess"
     yield from programs.shared("holdfast.model.htaccess")
     yield File(translator, program(__package__, "htaccess"), mode=0o755, unit=unit(layer), effect=Effect.RESTART)
+    words["preload"] = f"{_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
+    if words["preload"]:
+        yield _setting(layer, "uploads.php", render(__package__, "uploads.php.j2"))
     in_package = in_code(layer) if options.package else ()
     start = render(
         __package__, "php.sh.j2", root=root, uploads=uploads, in_package=in_package, translator=translator, **words
