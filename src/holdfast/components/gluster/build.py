@@ -81,6 +81,15 @@ OPTIONS = {
     "server.keepalive-count": "3",
     "server.tcp-user-timeout": "5",
 }
+WRITE_BEHIND = {
+    "performance.write-behind": "on",
+    # close() waits for the servers, and reports their errors.
+    "performance.flush-behind": "off",
+    # Writes leave in full blocks only: each waits for three disks, whatever its size.
+    "performance.write-behind-trickling-writes": "off",
+    "performance.aggregate-size": "1MB",
+    "performance.write-behind-window-size": "4MB",
+}
 # With these on, whoever gets a lock may not see what the last holder wrote.
 CACHES = tuple(f"performance.{name}" for name in ("quick-read", "stat-prefetch", "open-behind"))
 
@@ -135,7 +144,10 @@ def _certificate(host: str) -> Iterator[Part]:
 def _facts(context: Context) -> str:
     """Return what the program must know: `service/facts.py` says what each word means."""
     layer, name = context.layer, context.spec.name
-    options = OPTIONS | dict.fromkeys(CACHES, "off" if FolderOptions.of(layer).locking else "on")
+    chosen = FolderOptions.of(layer)
+    options = OPTIONS | dict.fromkeys(CACHES, "off" if chosen.locking else "on")
+    if chosen.write_behind:
+        options |= WRITE_BEHIND
     facts = {
         "volume": layer.name,
         "own": context.host.name,
