@@ -1,9 +1,11 @@
 """A bad backup fails `backup check`, is avoided by restores, and does not replace the last clean one."""
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
+from holdfast.host.waiting import wait_until
 from holdfast.model.errors import Exit
 from holdfast.model.programs import LIBRARY
 from holdfast.model.warnings import Code
@@ -79,7 +81,13 @@ def test_a_backup_with_damaged_pages_is_flagged_and_the_next_reads_another_membe
     replicas = [host for host in ("c", "a", "b") if host != leader]
     data = database.sql("SHOW data_directory", leader)
     table = database.sql("SELECT pg_relation_filepath('information_schema.sql_features')", leader)
+    database.sql("CHECKPOINT", leader)
+    checkpoint_lsn = database.sql("SELECT pg_current_wal_lsn()", leader)
     for host in replicas:
+        # The page is still dirty in a new replica's buffers, and its next restartpoint would undo the damage.
+        has_replayed = partial(database.sql, f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{checkpoint_lsn}'", host)
+        wait_until(f"{host} to replay the checkpoint", has_replayed, 30)
+        database.sql("CHECKPOINT", host)
         damage(shop, host, f"{data}/{table}")
     assert shop.holdfast("backup", "run", "-y", expect=None).returncode
     assert f"on host {replicas[0]} in {data}/{table}" in failed_check(shop)
