@@ -90,6 +90,7 @@ class HttpTerms(Terms):
 
     ``domains`` and ``path``: where its visitors find it; without domains it answers to any name.
     ``closed``: it waits for its import, and no visitor may reach it.
+    ``page_cache_s``: how long the edge may keep its pages for anonymous visitors; 0 for not at all.
     """
 
     kind: ClassVar[str] = "http"
@@ -98,6 +99,7 @@ class HttpTerms(Terms):
     domains: tuple[str, ...]
     path: str
     closed: bool = False
+    page_cache_s: int = 0
 
 
 @dataclass(frozen=True, slots=True)

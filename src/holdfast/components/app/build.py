@@ -71,8 +71,8 @@ def declare(spec: Spec, layer: Layer, host: Host) -> Declaration:
         for each in spec.caches_of(layer)
         for need in (Need("local-cache", each.name, scope="here"), Need("cache", each.name, flow=False))
     )
-    closed = is_closed(spec, layer)
-    terms = HttpTerms(options.health, asked_as(spec, layer, host), options.domains, options.path, closed)
+    health_host, closed = asked_as(spec, layer, host), is_closed(spec, layer)
+    terms = HttpTerms(options.health, health_host, options.domains, options.path, closed, options.page_cache_s)
     servers = tuple(Need("cache-shard", layer=name) for name in shards(spec, layer).values())
     # On a new server its files come back before it starts.
     files = (Need("saved-files", scope="here", optional=True, flow=False),) if options.files else ()

@@ -143,6 +143,13 @@ class AppOptions(SiteOptions):
         default=HEALTH,
         description="Path that answers 2xx or 3xx when all is well. For a PHP site PHP itself answers /healthz.",
     )
+    page_cache_s: int = Field(
+        default=0,
+        ge=0,
+        le=600,
+        description="Seconds for which the edge keeps pages for visitors without cookies, such as 10. It also serves "
+        "them during an outage. Not for a site whose pages depend on the visitor's address.",
+    )
     environment: dict[Variable, Text] = Field(
         default_factory=dict,
         description="Extra environment variables. Numbers and booleans are passed as written.",

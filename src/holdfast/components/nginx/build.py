@@ -179,6 +179,7 @@ def _values(context: Context, options: NginxOptions) -> dict[str, object]:
         "hosts": sorted({each.host.name for each in context.bound(HttpTerms)}),
         "stream_s": STREAM_S,
         **_balancers(context),
+        **_page_caches(context),
         "files": FILES,
         "names": sorted({domain for each in context.bound(HttpTerms) for domain in each.offer.terms.domains}),
         "strict": not anything(context) and not options.http_proxies,
@@ -202,6 +203,13 @@ def _balancers(context: Context) -> dict[str, object]:
     own = next(each for each in found if each.host == context.host)
     others = [(each.host.address, each.offer.port) for each in found if each != own]
     return {"balancers": others, "sockets": own.offer.terms.sockets, "changing": own.offer.terms.changing}
+
+
+def _page_caches(context: Context) -> dict[str, object]:
+    """Return the lifetime of cached pages by application, and the distinct ones: nginx needs a location for each."""
+    lifetimes_s = {app.server.component: app.offer.terms.page_cache_s for app in context.bound(HttpTerms)}
+    enabled = {application: lifetime_s for application, lifetime_s in lifetimes_s.items() if lifetime_s}
+    return {"page_caches": enabled, "page_lifetimes_s": sorted(set(enabled.values()))}
 
 
 def _shown(context: Context) -> dict[str, object]:
