@@ -44,6 +44,11 @@ class FakeWire:
         if done.exit_code:
             raise WireError(f"{self.host}: remote helper ended with {done.exit_code}: {done.stderr}")
 
+    async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+        """Yield the function's answer; see `Wire.pipe`."""
+        async for line in self.lines(argv, stdin):
+            yield f"{line}\n".encode()
+
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Yield the lines of the function's answer; see `Wire.exchange`."""
         return self.lines(argv, once(request))

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -33,6 +33,7 @@ from holdfast.model.dump import Contents
 from holdfast.model.errors import UsageError
 from holdfast.model.spec import SiteOptions
 from holdfast.model.terms import HttpTerms
+from holdfast.moving import transfer
 from holdfast.moving.database import (
     Access,
     Database,
@@ -49,11 +50,11 @@ from holdfast.moving.uploads import (
     OldUploads,
     Size,
     UploadFolder,
+    count,
     examine,
     look,
-    packed,
+    on_disk,
     room_bytes,
-    send,
     spread,
     upload_folders,
 )
@@ -72,9 +73,7 @@ from holdfast.views.text import clean, counted, listed
 
 COMMAND = "import"
 SHOW_S = 0.5
-ALL_OR_NOTHING = (
-    "the dump and each folder were imported completely or not at all; run the same command to start again"
-)
+ALL_OR_NOTHING = "the dump and each folder were imported completely or not at all; run the same command to continue"
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,7 +275,8 @@ def _files(design: Design, layer: str, path: Path, into: str) -> tuple[Files, ..
 
 
 def files_for(design: Design, layer: str, folder: str, old: OldUploads) -> Files:
-    """Return files with their places, and say how many they are."""
+    """Return files with their places, and say how many they are. Raises UsageError without rsync."""
+    transfer.require_rsync()
     say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
     if old.links:
         say(f"left out, as links or special files: {listed(old.links)}")
@@ -352,14 +352,24 @@ async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool =
 
 
 async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
-    async with cluster.undisturbed(COMMAND) as fleet:
-        begun_s = time.monotonic()
-        for place in await look(fleet, files.places):
-            host = place.member.host
-            with _pace(f"files to {host}", files.old.size.size_bytes) as heard:
-                there = await send(fleet.wires[host], place, packed(files.old, heard))
-            arrived.files[f"in {place.folder} on {host}"] = files.old.size, there
-        arrived.files_s += time.monotonic() - begun_s
+    begun_s = time.monotonic()
+    # Before the lock is taken: nothing renews that while an archive is unpacked.
+    with on_disk(files.old, cluster.vault.path.parent) as (source, sizes):
+        async with cluster.undisturbed(COMMAND) as fleet:
+            for place in await look(fleet, files.places):
+                await _copy(fleet, place, source, sizes)
+                arrived.files[f"in {place.folder} on {place.member.host}"] = files.old.size, await count(fleet, place)
+    arrived.files_s += time.monotonic() - begun_s
+
+
+async def _copy(fleet: Fleet, place: UploadFolder, source: Path, sizes: Mapping[str, int]) -> None:
+    host, names = place.member.host, list(sizes)
+    changed = await transfer.changed_files(fleet.wires[host], place, source, names)
+    say(f"{len(changed):,} of {counted(len(names), 'file')} for {place.folder} on {host} are new or changed")
+    changed_sizes = {name: sizes[name] for name in changed}
+    with _pace(f"files to {host}", sum(changed_sizes.values())) as on_progress:
+        await transfer.stage(fleet.wires[host], place, source, changed_sizes, on_progress)
+    await transfer.publish(fleet.wires[host], place, names, changed)
 
 
 def _tell(data: Data | None, arrived: Arrived) -> None:

@@ -124,7 +124,8 @@ class Releases:
     - ``source``: the path of that directory, "" for none. ``recipe``: how a release is made from it, by the texts of
       its files; None when it is one as it is.
     - ``prepared``: how the application's data tell which releases they fit.
-    - ``command``: how a command is run as a member itself would run it.
+    - ``command``: how a command is run as a member itself would run it. ``host_command``: the same for a program of
+      the host that works on the member's files, if the member does not see the host's programs.
     - ``weaknesses``: those that the files of that directory show.
     - ``purge_cache``: the command that deletes the pages that the former release has cached; () for none.
     """
@@ -133,6 +134,7 @@ class Releases:
     recipe: Callable[[Layer, Callable[[str], str]], Recipe | None] = lambda _layer, _read: None
     prepared: Callable[[Context], Prepared | None] | None = None
     command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
+    host_command: Callable[[Context, tuple[str, ...]], tuple[str, ...]] | None = None
     weaknesses: Callable[[Spec, Layer, Tree], Iterable[Finding]] = lambda _spec, _layer, _tree: ()
     purge_cache: Callable[[Layer], tuple[str, ...]] = lambda _layer: ()
 

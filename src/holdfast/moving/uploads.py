@@ -2,14 +2,16 @@
 
 import os
 import secrets
+import shutil
 import tarfile
 import zipfile
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import IO, Self
 
 from holdfast.design.design import Design
@@ -20,50 +22,31 @@ from holdfast.model.spec import SiteOptions
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import DAMAGED, PIECE_BYTES, ZIP_MAGIC, open_zip, unpacked
 from holdfast.runner.fleet import Fleet
-from holdfast.wire.base import Wire, WireError
+from holdfast.wire.base import WireError
 
 # Hears the name of what is neither a file nor a folder.
 Skip = Callable[[str], None]
 # The parts of each file's name, and its size.
 Listing = list[tuple[list[str], int]]
-_BLOCK = tarfile.BLOCKSIZE
 _HEADER_BYTES_MAX = 2**24
-# An empty file at the end of what is sent: tar takes an archive that ends between two files for a whole one.
-_LAST = ".import-last"
-# All of it runs as the application itself. $1: the folder, $2: a mark, $3: the host.
+# The Unix time of 1981. Zip archives cannot say less than 1980.
+_NO_TIME_UNTIL_S = 347155200
+# In the application's folder: the files of an import that has not ended.
+STAGING = ".import-new"
+# These scripts run as the application, in its folder. $1: a mark, $2: the host.
 # What Holdfast keeps there (.released) is none of the site's files.
-_FOLDER = """set -eu
-cd "$STATE_DIRECTORY/$1"
-"""
-_COUNT = """find . -type f ! -name .released ! -path './.import-*' -exec stat -c %s {} + |
+_COUNT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
     awk '{ files++; bytes += $1 } END { printf "%.0f %.0f\\n", files, bytes }'
 """
-# A host that sees the mark of another one has the same folder.
-_LOOK = f"""{_FOLDER}ls -d ".import-$2-"* 2>/dev/null | head -n 1 || true
-mkdir ".import-$2-$3"
-echo
+# A host that sees the mark of another one has the same folder, and need not count it.
+_LOOK = f"""for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
+mkdir ".import-$1-$2"
 {_COUNT}"""
-# Used and available (KiB).
-_ROOM = f"{_FOLDER}df -Pk . | awk 'END {{ print $3, $4 }}'\n"
-_CLEAN = f'{_FOLDER}rm -rf ".import-$2-"*\n'
-# The new files take their place when all are there: what is in a folder of the same disk moves at once. The old
-# ones are deleted only after that.
-_TAKE = f"""{_FOLDER}new=.import-new
-rm -rf "$new"
-mkdir "$new"
-trap 'rm -rf "$new"' EXIT
-tar -xof - -C "$new"
-rm "$new/{_LAST}"
-sync -f .
-trap - EXIT
-trap '' HUP PIPE TERM
-old=$(mktemp -d .import-old-XXXXXX)
-find . -mindepth 1 -maxdepth 1 ! -name '.import-*' ! -name .released -exec mv {{}} "$old" \\;
-find "$new" -mindepth 1 -maxdepth 1 -exec mv {{}} . \\;
-rmdir "$new"
-sync -f .
-rm -rf .import-old-*
-{_COUNT}"""
+# Used, available and already staged (KiB).
+_ROOM = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
+du -sk {STAGING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
+"""
+_CLEAN = 'rm -rf ".import-$1-"*'
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,16 +83,20 @@ class OldUploads:
 
 @dataclass(frozen=True, slots=True)
 class UploadFolder:
-    """A folder of an application on one of its hosts, and how a command is run there as the application."""
+    """A folder of an application on one of its hosts, and how a host's program is run there as the application."""
 
     member: Member
     folder: str
     command: Callable[[tuple[str, ...]], tuple[str, ...]]
     is_shared: bool = False
 
+    def inside(self, argv: Sequence[str]) -> tuple[str, ...]:
+        """Return the command that runs a program in the folder."""
+        return self.command(("sh", "-c", 'cd "$STATE_DIRECTORY/$0" && exec "$@"', self.folder, *argv))
+
     def run(self, script: str, mark: str = "") -> tuple[str, ...]:
-        """Return the command that runs a script there."""
-        return self.command(("sh", "-c", script, "import", self.folder, mark, self.member.host))
+        """Return the command that runs a script in the folder."""
+        return self.inside(("sh", "-euc", script, "import", mark, self.member.host))
 
 
 def upload_folders(design: Design, application: str, folder: str) -> tuple[UploadFolder, ...]:
@@ -125,7 +112,7 @@ def upload_folders(design: Design, application: str, folder: str) -> tuple[Uploa
     component = design.components[design.serving(application)]
 
     def place(member: Member) -> UploadFolder:
-        make, context = component.releases.command, design.contexts[member]
+        make, context = component.releases.host_command, design.contexts[member]
         name = folder or likely[0]
         is_shared = name in options.shared_files(context.spec)
         return UploadFolder(member, name, lambda words: make(context, words) if make else words, is_shared)
@@ -285,25 +272,33 @@ def _parts(name: str) -> list[str]:
     return parts
 
 
-async def packed(old: OldUploads, heard: Callable[[int], None]) -> AsyncIterator[bytes]:
-    """Yield a tar archive of the files, which has nothing but them; ``heard`` learns how much of them has gone."""
-    done = 0
-    with uploads(old) as every:
-        for each in every:
-            head = tarfile.TarInfo(each.name)
-            head.size, head.mtime, head.mode = each.size_bytes, int(each.changed_s), 0o644
-            yield head.tobuf(tarfile.GNU_FORMAT, "utf-8", "surrogateescape")
-            sent = 0
-            with each.open() as content:
-                while piece := content.read(min(PIECE_BYTES, each.size_bytes - sent)):
-                    sent += len(piece)
-                    done += len(piece)
-                    heard(done)
-                    yield piece
-            if sent < each.size_bytes:
-                raise DumpError(f"{each.name} became shorter while it was read: run the same command again")
-            yield b"\0" * (-sent % _BLOCK)
-    yield tarfile.TarInfo(_LAST).tobuf(tarfile.GNU_FORMAT) + b"\0" * 2 * _BLOCK
+@contextmanager
+def on_disk(old: OldUploads, scratch_parent: Path) -> Iterator[tuple[Path, dict[str, int]]]:
+    """Yield a folder that has the files, and the bytes of each by its path in there.
+
+    An archive is unpacked below ``scratch_parent`` while the block runs. Raises as `examine`, and UsageError if it
+    does not fit there.
+    """
+    if old.path.is_dir():
+        with uploads(old) as found:
+            yield old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in found}
+        return
+    if shutil.disk_usage(scratch_parent).free < old.size.size_bytes:
+        raise UsageError(f"{scratch_parent} has no space to unpack {old.path}: unpack it elsewhere, and import that")
+    with TemporaryDirectory(prefix="unpacked-", dir=scratch_parent) as scratch:
+        with uploads(old) as found:
+            sizes = {upload.name: _unpack(upload, Path(scratch, upload.name)) for upload in found}
+        yield Path(scratch), sizes
+
+
+def _unpack(upload: Upload, path: Path) -> int:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with upload.open() as content, path.open("wb") as file:
+        shutil.copyfileobj(content, file)
+    # Some programs give all files of an archive the earliest possible time. They must not pass for unchanged.
+    if upload.changed_s > _NO_TIME_UNTIL_S:
+        os.utime(path, (upload.changed_s, upload.changed_s))
+    return upload.size_bytes
 
 
 async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFolder, Size]:
@@ -314,8 +309,7 @@ async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFol
             raise WireError(f"{fleet.unreachable[place.member.host]}: its files would be missing there")
     try:
         for place in places:
-            seen, _, size = (await _run(fleet, place, place.run(_LOOK, mark))).partition("\n")
-            if not seen.strip():
+            if size := await _run(fleet, place, place.run(_LOOK, mark)):
                 found[place] = _size(size)
     finally:
         for place in found:
@@ -325,18 +319,15 @@ async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFol
 
 async def room_bytes(fleet: Fleet, place: UploadFolder) -> int:
     """Return how much an import may put beside the files that are there. Raises WireError."""
-    used, available = (1024 * int(each) for each in (await _run(fleet, place, place.run(_ROOM))).split())
+    used, available, staged = (1024 * int(kb) for kb in (await _run(fleet, place, place.run(_ROOM))).split())
     # A shared folder does not count the databases' reserve as available.
     reserve = 0 if place.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
-    return max(0, available - reserve)
+    return max(0, available + staged - reserve)
 
 
-async def send(wire: Wire, place: UploadFolder, archive: AsyncIterator[bytes]) -> Size:
-    """Put files into a folder, in the place of all that is there; return what is there then. Raises WireError."""
-    last = ""
-    async for line in wire.lines(place.run(_TAKE), archive):
-        last = line
-    return _size(last)
+async def count(fleet: Fleet, place: UploadFolder) -> Size:
+    """Return what a folder has. Raises WireError."""
+    return _size(await _run(fleet, place, place.run(_COUNT)))
 
 
 async def _run(fleet: Fleet, place: UploadFolder, argv: tuple[str, ...]) -> str:

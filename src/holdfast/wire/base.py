@@ -76,6 +76,9 @@ class Wire(Protocol):
         Raises WireError, also when the command fails.
         """
 
+    def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+        """As `lines`, but yield the bytes of standard output as they come."""
+
     def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Send a request to a command that answers one after the other, and yield the lines before an empty one.
 

@@ -5,7 +5,7 @@ import contextlib
 import os
 import signal
 from asyncio.subprocess import DEVNULL, PIPE, Process
-from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 
 from holdfast.model.probes import Output
 from holdfast.wire.base import WireError, once
@@ -34,21 +34,15 @@ class LocalWire:
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its output line by line; see `Wire.lines`. What it complains of is not kept."""
-        try:
-            process = await _begin(argv, stderr=DEVNULL)
-        except OSError as error:
-            raise WireError(f"this computer: {argv[0]}: {error.strerror}") from error
-        feeding = asyncio.create_task(_feed(process, stdin))
-        try:
-            assert process.stdout is not None
-            while line := await process.stdout.readline():
+        async with _stdout_of(argv, stdin) as stdout:
+            while line := await stdout.readline():
                 yield line.decode(errors="replace").rstrip("\n")
-            await process.wait()
-        finally:
-            feeding.cancel()
-            await _end(process)
-        if process.returncode:
-            raise WireError(f"this computer: local helper ended with {process.returncode}")
+
+    async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+        """Run a command and yield its output as it comes; see `Wire.pipe`."""
+        async with _stdout_of(argv, stdin) as stdout:
+            while chunk := await stdout.read(2**16):
+                yield chunk
 
     async def exchange(self, argv: Sequence[str], request: bytes) -> AsyncGenerator[str]:
         """Yield the answer to a request from a command that is started for it alone; see `Wire.exchange`."""
@@ -69,6 +63,24 @@ class LocalWire:
 
     async def close(self) -> None:
         """Do nothing: there is no connection."""
+
+
+@contextlib.asynccontextmanager
+async def _stdout_of(argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncIterator[asyncio.StreamReader]:
+    try:
+        process = await _begin(argv, stderr=DEVNULL)
+    except OSError as error:
+        raise WireError(f"this computer: {argv[0]}: {error.strerror}") from error
+    feeding = asyncio.create_task(_feed(process, stdin))
+    try:
+        assert process.stdout is not None
+        yield process.stdout
+        await process.wait()
+    finally:
+        feeding.cancel()
+        await _end(process)
+    if process.returncode:
+        raise WireError(f"this computer: local helper ended with {process.returncode}")
 
 
 async def _begin(argv: Sequence[str], stderr: int) -> Process:

@@ -84,12 +84,25 @@ class SshWire:
 
     async def lines(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[str]:
         """Run a command and yield its output line by line; see `Wire.lines`."""
+        async with self._stdout_of(argv, stdin) as stdout:
+            async for line in _whole_lines(stdout):
+                yield line.decode(errors="replace").rstrip("\n")
+
+    async def pipe(self, argv: Sequence[str], stdin: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+        """Run a command and yield its output as it comes; see `Wire.pipe`."""
+        async with self._stdout_of(argv, stdin) as stdout:
+            while chunk := await stdout.read(2**16):
+                yield chunk
+
+    @contextlib.asynccontextmanager
+    async def _stdout_of(
+        self, argv: Sequence[str], stdin: AsyncIterable[bytes]
+    ) -> AsyncIterator[asyncssh.SSHReader[bytes]]:
         try:
             async with self._connection.create_process(self._command(argv), encoding=None) as process:
                 feeding = asyncio.create_task(_feed(process, stdin))
                 try:
-                    async for line in _whole_lines(process.stdout):
-                        yield line.decode(errors="replace").rstrip("\n")
+                    yield process.stdout
                 finally:
                     feeding.cancel()
                 await self._ended(process)

@@ -1,7 +1,7 @@
 """The user's web application under systemd."""
 
 from holdfast.components.app.before_release import prepared
-from holdfast.components.app.build import build, command, declare
+from holdfast.components.app.build import build, command, declare, host_command
 from holdfast.components.app.check import check
 from holdfast.components.app.faults import faults
 from holdfast.components.app.php import purge_cache
@@ -30,6 +30,7 @@ component = Component(
         recipe=recipe,
         prepared=prepared,
         command=command,
+        host_command=host_command,
         weaknesses=source_weaknesses,
         purge_cache=purge_cache,
     ),

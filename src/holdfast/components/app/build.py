@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from holdfast.components.app.before_release import before_package, before_release
 from holdfast.components.app.containers import PACKAGES as CONTAINER_PACKAGES
-from holdfast.components.app.containers import image_check, volume_check, volume_checker
+from holdfast.components.app.containers import as_volume_owner, image_check, volume_check, volume_checker
 from holdfast.components.app.environment import for_settings, given_names, secret, variables
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
@@ -122,6 +122,8 @@ def build(context: Context) -> tuple[Part, ...]:
     web = unit_file(context, unit(layer), options.command or ("" if options.image else php_command(layer)))
     return (
         *(Package(name, unit(layer), masked=True) for name in _packages(options)),
+        # For `holdfast import`.
+        *((Package("rsync"),) if options.files else ()),
         *(_generated(layer, name) for name in options.secrets),
         *(given(layer.name, name) for name in given_names(context)),
         user(layer),
@@ -212,3 +214,10 @@ def runner(layer: Layer) -> str:
 def command(context: Context, words: tuple[str, ...]) -> tuple[str, ...]:
     """Return how a command is run with the application's files, environment and user."""
     return (runner(context.layer), directory(context.layer), *words)
+
+
+def host_command(context: Context, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return how a program of the host is run on the application's files, as their owner."""
+    if AppOptions.of(context.layer).image:
+        return as_volume_owner(context.layer, argv)
+    return command(context, argv)

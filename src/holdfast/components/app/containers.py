@@ -94,6 +94,18 @@ def linkless(layer: Layer) -> str:
     return f"{PINNED}/{called(layer)}/volume"
 
 
+def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the command that runs a program of the host as the user to whom a container has given its folder.
+
+    It sees the folder without links, and is refused while that still belongs to root.
+    """
+    script = """cd "$0" && uid=$(stat --format=%u .) && gid=$(stat --format=%g .) || exit
+[ "$uid" != 0 ] || { echo "the application has not started on this host yet" >&2; exit 1; }
+exec setpriv --reuid="$uid" --regid="$gid" --clear-groups --no-new-privs env STATE_DIRECTORY=. "$@"
+"""
+    return ("sh", "-c", script, linkless(layer), *argv)
+
+
 def container_options(context: Context) -> Iterator[str]:
     """Yield how every container of an application is run. The unit has the values of its environment."""
     own = state(context.layer)

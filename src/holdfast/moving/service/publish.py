@@ -1,0 +1,83 @@
+"""The last step of a file import: publish STAGING, in the application's folder.
+
+Standard input is JSON: ``wanted``, the paths of all files of the import, and ``staged``, those that are in the folder
+STAGING. Afterwards the current folder has the wanted files and no others. A second run continues an interrupted one.
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Collection
+from pathlib import Path
+
+# At the top of the folder, names that begin so are Holdfast's own.
+OWN_PREFIXES = (".import-", ".released")
+
+
+def remove(path: Path) -> None:
+    """Remove a file, a link or a whole directory, if it exists."""
+    if is_directory(path):
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def is_directory(path: Path) -> bool:
+    """Tell whether a path is a directory, and no link to one."""
+    return path.is_dir() and not path.is_symlink()
+
+
+def prune(root: Path, names: Collection[str]) -> None:
+    """Remove everything below ``root`` that is neither one of these files nor a directory above one."""
+    kept = {*names, *(str(parent) for name in names for parent in Path(name).parents)}
+    pending = [""]
+    while pending:
+        prefix = pending.pop()
+        for entry in list(os.scandir(root / prefix)):
+            name = prefix + entry.name
+            if name.startswith(OWN_PREFIXES):
+                continue
+            if name not in kept:
+                remove(root / name)
+            elif entry.is_dir(follow_symlinks=False):
+                pending.append(f"{name}/")
+
+
+def merge(source: Path, target: Path) -> None:
+    """Move all entries of one directory into another. A directory that is new there moves in one step."""
+    for entry in list(source.iterdir()):
+        destination = target / entry.name
+        if is_directory(entry) and is_directory(destination):
+            merge(entry, destination)
+            continue
+        if is_directory(entry) or is_directory(destination):
+            remove(destination)
+        entry.replace(destination)
+    source.rmdir()
+
+
+def flush() -> None:
+    """Write the current folder's file system to its disk."""
+    subprocess.run(("sync", "--file-system", "."), check=True)
+
+
+def main(staging: Path) -> None:
+    """Publish the staged files, then delete the unwanted ones. Nothing changes before all input has arrived."""
+    lists = json.load(sys.stdin)
+    # From here on it does not need the operator's connection.
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, signal.SIG_IGN)
+    staging.mkdir(exist_ok=True)
+    # An interrupted import of another source may have left files.
+    prune(staging, lists["staged"])
+    flush()
+    merge(staging, Path())
+    flush()
+    prune(Path(), lists["wanted"])
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

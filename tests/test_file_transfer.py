@@ -1,0 +1,115 @@
+"""Importing files with the real rsync. The application's folder is on this computer."""
+
+import asyncio
+import os
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from holdfast.model.member import Member
+from holdfast.moving import transfer
+from holdfast.moving.uploads import STAGING, UploadFolder, examine, on_disk
+from holdfast.wire.base import WireError
+from holdfast.wire.local import LocalWire
+
+pytestmark = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
+
+ODD_NAMES = ("#hash", ";semicolon", "-dash", "new\nline", "back\\#012slash", "Größe | *.png", os.fsdecode(b"\xff"))
+
+
+def write(root: Path, contents: dict[str, str], mtime_s: int = 1_700_000_000) -> None:
+    for name, text in contents.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+        os.utime(root / name, (mtime_s, mtime_s))
+
+
+def read(root: Path) -> dict[str, str]:
+    return {str(path.relative_to(root)): path.read_text() for path in root.rglob("*") if path.is_file()}
+
+
+def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
+    """Import a folder or an archive; return the files that differed."""
+    wire = LocalWire()
+    place = UploadFolder(Member("app", "a"), live.name, lambda argv: ("env", f"STATE_DIRECTORY={live.parent}", *argv))
+
+    async def run(source: Path, sizes: dict[str, int]) -> list[str]:
+        changed = await transfer.changed_files(wire, place, source, list(sizes))
+        await transfer.stage(wire, place, source, {name: sizes[name] for name in changed}, lambda _done_bytes: None)
+        if publishes:
+            await transfer.publish(wire, place, list(sizes), changed)
+        return changed
+
+    with on_disk(examine(old, live.name), live.parent) as (source, sizes):
+        return asyncio.run(run(source, sizes))
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Path:
+    write(tmp_path / "old", {f"{number % 7}/{number}": str(number) for number in range(200)})
+    return tmp_path / "old"
+
+
+@pytest.fixture
+def live(tmp_path: Path) -> Path:
+    (tmp_path / "uploads").mkdir()
+    return tmp_path / "uploads"
+
+
+def test_a_second_import_sends_only_what_changed(old: Path, live: Path) -> None:
+    write(old, dict.fromkeys(ODD_NAMES, "odd"))
+    assert len(import_files(old, live)) == 200 + len(ODD_NAMES)
+    assert read(live) == read(old)
+
+    write(old, {"1/1": "X", "new/file": "new"}, mtime_s=1_800_000_000)
+    (old / "2/2").unlink()
+    shutil.rmtree(old / "3")
+    assert import_files(old, live) == ["1/1", "new/file"]
+    assert read(live) == read(old)
+    assert not (live / "3").exists()
+    assert import_files(old, live) == []
+
+
+def test_an_interrupted_import_changes_nothing_and_is_continued(old: Path, live: Path) -> None:
+    write(live, {"present": "kept"})
+    import_files(old, live, publishes=False)
+    assert {path.name for path in live.iterdir()} == {"present", STAGING}
+    write(live / STAGING, {"1/1": "", "left/by-another-import": "x"}, mtime_s=1)
+    staged = (live / STAGING / "2/2").stat()
+    import_files(old, live)
+    assert read(live) == read(old)
+    assert (live / "2/2").stat().st_ctime_ns == staged.st_ctime_ns
+
+
+def test_files_folders_and_links_take_each_others_places(old: Path, live: Path, tmp_path: Path) -> None:
+    shutil.copytree(old / "1", tmp_path / "outside")
+    before = read(tmp_path / "outside")
+    write(old, {"was-a-folder": "file"})
+    (old / "1/8").unlink()
+    write(live, {"0": "was a file", "was-a-folder/file": "x", ".released": "ours"})
+    (live / "1").symlink_to(tmp_path / "outside")
+    import_files(old, live)
+    assert read(live) == read(old) | {".released": "ours"}
+    assert not (live / "1").is_symlink()
+    assert read(tmp_path / "outside") == before
+
+
+@pytest.mark.parametrize(("mtime_s", "sent_again"), [(1_700_000_000, []), (0, ["a"])])
+def test_an_archive_is_compared_by_its_times_if_it_has_any(
+    live: Path, tmp_path: Path, mtime_s: int, sent_again: list[str]
+) -> None:
+    write(tmp_path / "packed", {"a": "new"}, mtime_s)
+    write(live, {"a": "new" if mtime_s else "old"}, mtime_s)
+    with tarfile.open(tmp_path / "files.tar", "w") as archive:
+        archive.add(tmp_path / "packed", "wp-content/uploads")
+    assert import_files(tmp_path / "files.tar", live) == sent_again
+    assert read(live) == {"a": "new"}
+    assert not list(tmp_path.glob("unpacked-*"))
+
+
+def test_a_failure_on_the_server_is_reported(old: Path, live: Path) -> None:
+    live.rmdir()
+    with pytest.raises(WireError, match="files for uploads on a were not copied"):
+        import_files(old, live)
