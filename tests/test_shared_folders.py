@@ -20,6 +20,7 @@ from holdfast.design.design import Design, make_design
 from holdfast.design.errors import SpecError
 from holdfast.design.parse import parse
 from holdfast.host.errors import Failed
+from holdfast.model.errors import KnownError
 from holdfast.model.folders import owner, shared
 from holdfast.model.member import Member
 from holdfast.model.parts import File, User
@@ -104,6 +105,7 @@ def test_its_owner_has_the_same_number_everywhere(design: Design) -> None:
         ("[a, b, c]}", "[a, b]}", "three hosts keep the files of uploads, and it has 2"),
         (", hosts: [a, b, c]", "", "three hosts keep the files of uploads, and it has 4"),
         ("files: [uploads, keys]", "files: [keys]", "no application uses the folder uploads"),
+        ("[a, b, c]}", "[a, b, c], write_behind: true, locking: true}", "would miss delayed writes"),
         ("command: app", "image: shop.tar", "a container cannot use the shared folder uploads"),
         ("[uploads, keys]", "[uploads, keys, uploads/old]", "uploads/old lies in the shared folder uploads"),
         ("local: [keys]", "local: [key]", "key is not among the folders under files"),
@@ -251,6 +253,14 @@ def test_a_folder_does_not_leave_its_files_behind(place: Path) -> None:
     sharing.check(place / "own/uploads", place / "shared")
     with pytest.raises(Failed, match="former order"):
         sharing.check(place / "own/uploads", place / "other")
+
+
+@pytest.mark.parametrize("how", ["php: .", "command: php artisan serve"])
+def test_write_behind_is_refused_with_php(how: str) -> None:
+    text = TEXT.replace("[a, b, c]}", "[a, b, c], write_behind: true}")
+    spec(text)
+    with pytest.raises(KnownError, match="app runs PHP"):
+        spec(text.replace("command: app", how))
 
 
 def test_an_import_goes_into_the_only_shared_folder(design: Design) -> None:

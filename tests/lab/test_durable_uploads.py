@@ -106,32 +106,58 @@ def test_no_upload_is_lost_with_all_servers(site: LabCluster, count: int) -> Non
     assert a == b == c
 
 
-def test_apply_turns_write_behind_off_in_mounted_folders(site: LabCluster) -> None:
-    def writes_behind() -> list[bool]:
-        graph = "/srv/files/uploads/.meta/graphs/active/"
-        return ["uploads-write-behind" in site.inside(host, "ls", graph) for host in site.hosts]
+def writes_behind(site: LabCluster) -> list[bool]:
+    graph = "/srv/files/uploads/.meta/graphs/active/"
+    return ["uploads-write-behind" in site.inside(host, "ls", graph) for host in site.hosts]
 
+
+def test_apply_turns_write_behind_off_in_mounted_folders(site: LabCluster) -> None:
     site.inside("a", "gluster", "--mode=script", "volume", "set", "uploads", "performance.write-behind", "on")
-    seconds_until(lambda: all(writes_behind()))
+    seconds_until(lambda: all(writes_behind(site)))
     site.holdfast("apply", "-y")
-    seconds_until(lambda: not any(writes_behind()))
+    seconds_until(lambda: not any(writes_behind(site)))
     site.ready()
 
 
-def test_a_write_without_quorum_fails_before_the_file_is_closed(site: LabCluster) -> None:
-    argv = site.lab.shell_argv("a", ("runuser", "-u", "app", "--", "python3", "-c", WRITE_ON_CUE))
+def write_without_quorum(site: LabCluster, script: str) -> str:
+    """Let a script open a file, cut the power of both other servers, and return what it prints then."""
+    argv = site.lab.shell_argv("a", ("runuser", "-u", "app", "--", "python3", "-c", script))
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
         assert process.stdout.readline() == "open\n"
         site.lab.power_off("b", "c")
         try:
-            said, _ = process.communicate("\n", timeout=60)
+            stdout, _ = process.communicate("\n", timeout=60)
         finally:
             site.lab.power_on("b", "c")
     site.ready()
-    sizes = [int(site.inside(host, "stat", "--format=%s", f"{COPY}/cut-off")) for host in site.hosts]
     as_application(site, "rm cut-off")
-    assert said == "refused\n", f"the bricks have {sizes} bytes"
+    return stdout
+
+
+def test_a_write_without_quorum_fails_before_the_file_is_closed(site: LabCluster) -> None:
+    assert write_without_quorum(site, WRITE_ON_CUE) == "refused\n"
+
+
+def test_with_write_behind_small_writes_are_fast_and_close_tells_the_truth(
+    site: LabCluster, measured: Measured
+) -> None:
+    def write_s() -> float:
+        begun = time.monotonic()
+        as_application(site, "dd if=/dev/zero of=small-writes bs=8k count=2048 status=none; rm small-writes")
+        return time.monotonic() - begun
+
+    measured("16 MiB in writes of 8 kB take (s)", write_s())
+    site.edit("{kind: files}", "{kind: files, write_behind: true}")
+    try:
+        site.holdfast("apply", "-y")
+        seconds_until(lambda: all(writes_behind(site)))
+        measured("with write_behind they take (s)", write_s())
+        assert uploads_lost_in_a_cut(site, "behind", 40) == []
+        assert write_without_quorum(site, WRITE_ON_CUE.replace("1000))", "1000), os.close(file))")) == "refused\n"
+    finally:
+        site.edit(", write_behind: true", "")
+        site.holdfast("apply", "-y")
 
 
 def test_copies_are_compared_and_healed_after_an_unclean_stop(site: LabCluster, measured: Measured) -> None:
