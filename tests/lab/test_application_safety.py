@@ -10,6 +10,7 @@ import pytest
 
 from holdfast.components.app.spec import port_of
 from holdfast.design.load import load
+from holdfast.moving.uploads import size_of
 from lab.cluster import KEPT_LAB, LabCluster, a_shop, lab_cluster
 from lab.edges import seconds_until
 from lab.hosting import as_user
@@ -33,7 +34,7 @@ layers:
              files: [config, attachments, media, Log/uploads],
              writable: [/usr/share/php/config, /usr/share/php/Psr/media]}}
   box: {{kind: app, hosts: [a], domains: [box.test], source: box, image: Containerfile, port: 3000,
-        discard_volumes: [/data]}}
+        files: [media], discard_volumes: [/data]}}
 """
 ROOT, SECRET = "/opt/holdfast/app/current", "classified"
 SOURCES = {
@@ -185,6 +186,16 @@ def test_a_container_with_a_volume_is_not_restarted(cluster: LabCluster) -> None
         cluster.edit("environment: {CHANGED: once}", "discard_volumes: [/data]")
     cluster.holdfast("apply", "-y")
     cluster.inside("a", "cmp", "/etc/hostname", "/root/app-box-data/precious")
+
+
+def test_files_are_imported_into_a_container_without_a_shell(cluster: LabCluster, tmp_path: Path) -> None:
+    (tmp_path / "photo").write_text("imported")
+    cluster.holdfast("import", "--app", "box", "--files", str(tmp_path), "-y")
+    in_container = ("podman", "exec", "app-box", "/busybox")
+    assert cluster.inside("a", *in_container, "cat", "/var/lib/app-box/media/photo") == "imported"
+    assert cluster.inside("a", *in_container, "stat", "-c%u", "/var/lib/app-box/media/photo") == "0\n"
+    cluster.holdfast("export", str(tmp_path / "out"), "--app", "box")
+    assert size_of(tmp_path / "out/files.tar.gz").files == 1
 
 
 def test_a_host_that_boots_alone_serves(cluster: LabCluster) -> None:

@@ -19,9 +19,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.long]
 FOLDER = "/var/lib/app/uploads"
 SPEC = """\
 name: large
-hosts: {a: 10.148.0.11, b: 10.148.0.12, c: 10.148.0.13}
+hosts: {a: 10.149.0.11, b: 10.149.0.12, c: 10.149.0.13}
 layers:
-  edge: {vip: 10.148.0.100, max_body_size: 64m}
+  edge: {vip: 10.149.0.100, max_body_size: 64m}
   app: {source: upload_site, php: ., files: [uploads]}
   uploads: {kind: files}
 """
