@@ -42,6 +42,8 @@ folder=$(mktemp -d) && trap 'rm -rf "$folder"' EXIT
 mariadb-backup --backup --stream=mbstream --galera-info --user={USER} --socket={SOCKET} \
     --datadir={DATA} --target-dir="$folder" --tmpdir="$folder" 2>"$folder/log" && exit
 grep -aiE '^\\[.*corrupt' "$folder/log" | tail -n 2 > {HINTS}/backup
+# Only the last line reaches `backup check`, which may ask before the damage has been verified.
+tail -n 1 {HINTS}/backup | grep -a . >&2 && exit 1
 # The dump of a damaged page has customers' data.
 grep -av '^ len ' "$folder/log" | grep -ai error | tail -n 3 >&2
 exit 1
