@@ -148,9 +148,15 @@ def test_a_reverted_primary_does_not_lead(tool: Tool, monkeypatch: pytest.Monkey
     tool.servers = {}
     with pytest.raises(Failed, match="may have newer data"):
         tool.follows()
-    tool.servers = {"10.5.0.2": restarted_replica(2000), "10.5.0.3": restarted_replica(2001)}
-    with pytest.raises(Failed, match="older than its replicas'"):
-        tool.follows()
+    tool.servers = {"10.5.0.2": restarted_replica(2000)}
+    empty = {"role": "slave", "master_link_down_since_seconds": "-1"}
+    for third in (restarted_replica(2001), restarted_replica(500), empty, {}):
+        tool.servers["10.5.0.3"] = third
+        with pytest.raises(Failed, match="older than a replica's"):
+            tool.follows()
+    tool.servers["10.5.0.3"] = {"role": "master"}
+    with pytest.raises(Failed, match="promoted meanwhile"):
+        server.require_current_copy(tool)
     tool.servers["10.5.0.3"] = restarted_replica(1001)
     assert tool.follows() == "", "one replica agrees with it"
     tool.servers = {"10.5.0.2": restarted_replica(2000) | {"master_link_down_since_seconds": "1"}}

@@ -8,6 +8,7 @@ Replicas take over whatever their primary has, even nothing. So a server must no
 or with one that has gone back in time.
 """
 
+import math
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -87,33 +88,41 @@ def last_write_time(cache: Cache) -> int:
 
 
 def require_current_copy(cache: Cache) -> None:
-    """Raise Failed if most servers are silent, or if all replicas that answer have later writes than this server.
+    """Raise Failed if a replica has later writes than this server and none agrees with it, or if none answers.
 
-    The latter happens when its disk was reverted while all were off, so that no sentinel could replace it.
+    Its disk may have been reverted while all servers were off, so that no sentinel could replace it.
     """
     others = [address for address in cache.facts.data if address != cache.facts.own]
     written_at = last_write_time(cache)
     # Of two servers, one must be able to start while the other is dead.
     needs_answer = len(others) > 1
-    answers: list[dict[str, str]] = []
+    leads_s: list[float] = []
     for _ in polls(PEERS_TIMEOUT_S if needs_answer else 0, interval_s=0.2):
         answers = [fields for fields in everywhere(cache.info, others) if fields]
-        if not all(_is_ahead(fields, written_at) for fields in answers):
+        if any(fields.get("role") == "master" for fields in answers):
+            raise Failed("another server has been promoted meanwhile")
+        leads_s = [_lead_s(fields, written_at) for fields in answers]
+        if any(abs(lead_s) <= WRITE_TOLERANCE_S for lead_s in leads_s):
             return
         if len(answers) == len(others):
             break
-    if answers:
-        raise Failed("this server's data are older than its replicas': waiting for the sentinels to fail over")
-    if needs_answer:
+    if any(lead_s > 0 for lead_s in leads_s):
+        raise Failed("this server's data are older than a replica's: waiting for the sentinels to fail over")
+    if needs_answer and not leads_s:
         raise Failed(f"{', '.join(others)} may have newer data: start the cache there")
 
 
-def _is_ahead(replica: Mapping[str, str], written_at: int) -> bool:
-    """Tell from a replica's INFO whether it has started with later writes, and has had no primary since."""
+def _lead_s(replica: Mapping[str, str], written_at: int) -> float:
+    """Return from a replica's INFO by how much its last write is later than a Unix time.
+
+    That is 0 if it has followed a primary since its start, and minus infinity if it has started empty.
+    """
+    if replica.get("master_link_down_since_seconds") != "-1":
+        return 0
     zone = replica.get("availability_zone", "")
-    if replica.get("master_link_down_since_seconds") != "-1" or not zone.startswith(WRITTEN_AT):
-        return False
-    return int(zone.removeprefix(WRITTEN_AT)) > written_at + WRITE_TOLERANCE_S
+    if zone.startswith(WRITTEN_AT):
+        return int(zone.removeprefix(WRITTEN_AT)) - written_at
+    return -math.inf
 
 
 def await_copy(cache: Cache) -> None:
