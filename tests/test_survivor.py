@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.components.firewall.service.lockout import LockoutSettings, exchange, notify
+from holdfast.components.firewall.service.lockout import LockoutSettings, exchange, has_successor, notify
 from holdfast.components.galera.service import survivor as galera
 from holdfast.components.galera.service.catalog import Entry
 from holdfast.components.gluster.service.survivor import find_last_write
@@ -89,6 +89,21 @@ def is_locked_out(token: str, revoked: list[str]) -> bool:
         verdict = exchange(LockoutSettings("", 0, token, [], [], {}), own)
         assert token.encode() not in other.recv(4096)
     return verdict
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_successor"), [(["grown", "lost"], True), (["grown"], False), (["lost"], False), ([], False)]
+)
+def test_only_a_current_member_at_the_floating_address_locks_a_sole_host_out(
+    answer: list[str], is_successor: bool
+) -> None:
+    with socket.create_server(("127.0.0.2", 0)) as server, ThreadPoolExecutor() as pool:
+        settings = LockoutSettings("", server.getsockname()[1], "own", ["lost"], [], {}, "127.0.0.2", "grown")
+        verdict = pool.submit(has_successor, settings)
+        with server.accept()[0] as link:
+            assert b"grown" not in link.recv(4096)
+            peers.send(link, answer)
+            assert verdict.result() is is_successor
 
 
 def test_a_published_token_locks_out_the_lost_machine_and_not_its_successor(tmp_path: Path) -> None:

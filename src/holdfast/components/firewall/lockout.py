@@ -12,6 +12,7 @@ from holdfast.model.templates import program, render
 
 PORT, REASON = 7908, "which hosts were given up"
 NAME, PROGRAM = "holdfast-lockout", f"{LIBRARY}/lockout"
+GROWN_TOKEN = "lockout-grown"  # noqa: S105 (its name in the vault)
 # Not for ever: the address goes to somebody else. A host that returns later has most likely booted, and asks.
 NOTIFY_FOR_S = 30 * 86400
 
@@ -42,11 +43,13 @@ def lockout_parts(context: Context) -> Iterator[Part]:
         # The floating address leads to the cluster even when all its hosts have changed.
         "peers": [*others, spec.entry.vip] if others and spec.entry.vip else others,
         "notify_until": _notify_until(spec),
-        "sole_address": "" if others else spec.entry.vip or "",
+        "vip_if_alone": "" if others else spec.entry.vip or "",
+        "grown_token": value(GROWN_TOKEN),
     }
     notifier = f"{NAME}-notify.service" if settings["notify_until"] else ""
     text, effect = json.dumps(settings, indent=2) + "\n", Effect.RESTART if notifier else Effect.NONE
     yield Secret(token)
+    yield Secret(GROWN_TOKEN, kept="old snapshots of a server must recognise it; it opens nothing")
     yield File.private("/etc/holdfast/lockout.json", text, "root", notifier, effect)
     yield File("/etc/holdfast/lockout.nft", render(__package__, "lockout.nft.j2", ssh_port=spec.ssh.port))
     yield File(PROGRAM, program(__package__, "lockout"), mode=0o755)

@@ -36,7 +36,8 @@ class LockoutSettings:
     """``token``: this host's secret. ``revoked``: the tokens of lost hosts. ``peers``: the addresses to ask.
 
     ``notify_until``: by address of a lost host, the Unix time until which it is called. ``member``: whose units stay.
-    ``sole_address``: the floating address, if this host is the only one that may hold it.
+    ``vip_if_alone``: the floating address, if this is the cluster's only host. ``grown_token``: a secret of all
+    hosts, which only those of a cluster with several hosts tell their peers.
     """
 
     member: str
@@ -45,12 +46,13 @@ class LockoutSettings:
     revoked: list[str]
     peers: list[str]
     notify_until: dict[str, float]
-    sole_address: str = ""
+    vip_if_alone: str = ""
+    grown_token: str = ""
 
 
 def swap_tokens(settings: LockoutSettings, link: socket.socket) -> list[str]:
-    """Send the revoked tokens to a peer, and return those that it knows. Raises one of `peers.TROUBLE`."""
-    peers.send(link, settings.revoked)
+    """Send the published tokens to a peer, and return those that it sends. Raises one of `peers.TROUBLE`."""
+    peers.send(link, [*settings.revoked, settings.grown_token] if settings.peers else settings.revoked)
     return next(peers.receive(list[str], link, ANSWER_TIMEOUT_S))
 
 
@@ -69,14 +71,14 @@ def call(settings: LockoutSettings, address: str) -> bool:
 
 def has_successor(settings: LockoutSettings) -> bool:
     """Tell whether another host serves at the floating address that this one takes for its own."""
-    address = settings.sole_address
+    address = settings.vip_if_alone
     if not address:
         return False
     try:
         with socket.create_connection((address, settings.port), CONNECT_TIMEOUT_S) as link:
             is_other_host = link.getsockname()[0] != address
             # A lost host lacks some of the tokens. It is no successor, and locks itself out on hearing them.
-            return is_other_host and set(swap_tokens(settings, link)) >= set(settings.revoked)
+            return is_other_host and set(swap_tokens(settings, link)) >= {settings.grown_token, *settings.revoked}
     except peers.TROUBLE:
         return False
 
@@ -117,7 +119,7 @@ def main(verb: str) -> None:
         with suppress(*peers.TROUBLE):
             is_lost = exchange(settings, socket.fromfd(sys.stdin.fileno(), socket.AF_INET, socket.SOCK_STREAM))
     if is_lost:
-        lock_out(settings, "an operator has given this host up")
+        lock_out(settings, "this host was given up")
     elif verb == "check" and has_successor(settings):
         lock_out(settings, "this host is a snapshot from the time when the cluster had no other")
 
