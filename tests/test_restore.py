@@ -1,7 +1,6 @@
 """Back to an earlier moment: which one is meant, who may start meanwhile, and in which order."""
 
 import json
-import time
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
@@ -17,14 +16,14 @@ from holdfast.components.postgres.service.partial_restore import meant
 from holdfast.components.postgres.service.restore_note import RestoreNote
 from holdfast.design.design import Design, make_design
 from holdfast.design.parse import parse
-from holdfast.host import records, sites
+from holdfast.host import records
 from holdfast.host.errors import Failed
 from holdfast.model.backup import Backup, Backups
 from holdfast.model.errors import KnownError
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading, State
 from holdfast.model.restore import NoRecoveryTargetError, RecoveryTarget, Search
-from holdfast.model.site_state import SiteView, Term
+from holdfast.model.site_state import Term
 from holdfast.model.task import Task
 from holdfast.runner.errors import RunError
 from holdfast.runner.operation import Operation, open_copy, prove, refuse_moved_lead, restoration
@@ -110,10 +109,8 @@ def note_of(wanted: str, past: list[RestoreNote]) -> RestoreNote:
 def test_after_a_site_switch_a_time_is_refused_without_heartbeats(
     term: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    view = tmp_path / "view.json"
-    records.write(view, SiteView(time.time(), Term(term, "north"), True, {}))
-    for module in (recovery_target, sites):
-        monkeypatch.setattr(module, "VIEW", str(view))
+    records.write(tmp_path / "term.json", Term(term, "north"))
+    monkeypatch.setattr(recovery_target, "KEPT", str(tmp_path / "term.json"))
     assert note_of("latest", []).to == ("latest",)
     with pytest.raises(Failed, match="--latest first") if term > 1 else nullcontext():
         note_of("2026-12-18T11:00:00+00:00", [])

@@ -14,11 +14,11 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from holdfast.host import commands, sites
+from holdfast.host import commands, records
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
-from holdfast.model.site_state import VIEW
+from holdfast.model.site_state import KEPT, Term
 
 from .dcs import Dcs
 from .dropped_tables import last_drop
@@ -85,7 +85,7 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
     if not known_beats and have_sites_switched():
         raise Failed(
             "the present data are gone, so backups of a timeline that a site switch has abandoned cannot be "
-            "recognised: run holdfast restore --latest first, or put the other site in charge"
+            "recognised: put the other site in charge. Without it, run holdfast restore --latest first"
         )
     if wanted == "before-drop":
         # The dead catalogue rows with the names must be in the files.
@@ -111,8 +111,8 @@ def new_note(facts: Facts, wanted: str, past: Sequence[RestoreNote], hosts: Sequ
 
 
 def have_sites_switched() -> bool:
-    """Tell whether the cluster has two sites, and another one was in charge before. Raises Failed if unknown."""
-    return Path(VIEW).exists() and sites.view().term.number > 1
+    """Tell whether the cluster has two sites, and another one was in charge before. Raises Malformed."""
+    return Path(KEPT).exists() and records.read(Term, Path(KEPT)).number > 1
 
 
 def has_discarded(restore: RestoreNote, at: datetime) -> bool:
