@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.model.member import Member
 from holdfast.moving import transfer
-from holdfast.moving.uploads import STAGING, UploadFolder, examine, on_disk
+from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, examine, on_disk
 from holdfast.wire.base import WireError
 from holdfast.wire.local import LocalWire
 
@@ -35,15 +35,15 @@ def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
     wire = LocalWire()
     place = UploadFolder(Member("app", "a"), live.name, lambda argv: ("env", f"STATE_DIRECTORY={live.parent}", *argv))
 
-    async def run(source: Path, sizes: dict[str, int]) -> list[str]:
-        changed = await transfer.changed_files(wire, place, source, list(sizes))
-        await transfer.stage(wire, place, source, {name: sizes[name] for name in changed}, lambda _done_bytes: None)
+    async def run(tree: FileTree) -> list[str]:
+        changed = await transfer.changed_files(wire, place, tree)
+        await transfer.send(wire, place, changed, lambda _done_bytes: None)
         if publishes:
-            await transfer.publish(wire, place, list(sizes), changed)
-        return changed
+            await transfer.publish(wire, place, tree, changed)
+        return list(changed.sizes)
 
-    with on_disk(examine(old, live.name), live.parent) as (source, sizes):
-        return asyncio.run(run(source, sizes))
+    with on_disk(examine(old, live.name), live.parent / "scratch") as tree:
+        return asyncio.run(run(tree))
 
 
 @pytest.fixture
@@ -54,6 +54,7 @@ def old(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def live(tmp_path: Path) -> Path:
+    (tmp_path / "scratch").mkdir()
     (tmp_path / "uploads").mkdir()
     return tmp_path / "uploads"
 
@@ -75,9 +76,9 @@ def test_a_second_import_sends_only_what_changed(old: Path, live: Path) -> None:
 def test_an_interrupted_import_changes_nothing_and_is_continued(old: Path, live: Path) -> None:
     write(live, {"present": "kept"})
     import_files(old, live, publishes=False)
-    assert {path.name for path in live.iterdir()} == {"present", STAGING}
-    write(live / STAGING, {"1/1": "", "left/by-another-import": "x"}, mtime_s=1)
-    staged = (live / STAGING / "2/2").stat()
+    assert {path.name for path in live.iterdir()} == {"present", INCOMING}
+    write(live / INCOMING, {"1/1": "", "left/by-another-import": "x"}, mtime_s=1)
+    staged = (live / INCOMING / "2/2").stat()
     import_files(old, live)
     assert read(live) == read(old)
     assert (live / "2/2").stat().st_ctime_ns == staged.st_ctime_ns
@@ -106,7 +107,7 @@ def test_an_archive_is_compared_by_its_times_if_it_has_any(
         archive.add(tmp_path / "packed", "wp-content/uploads")
     assert import_files(tmp_path / "files.tar", live) == sent_again
     assert read(live) == {"a": "new"}
-    assert not list(tmp_path.glob("unpacked-*"))
+    assert not list((tmp_path / "scratch").iterdir())
 
 
 def test_a_failure_on_the_server_is_reported(old: Path, live: Path) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.host.waiting import wait_until
-from holdfast.moving.uploads import STAGING
+from holdfast.moving.uploads import INCOMING
 from lab.cluster import LabCluster, own_cluster
 from lab.disks import contents
 
@@ -68,7 +68,7 @@ def test_an_interrupted_import_continues(site: LabCluster, tmp_path: Path) -> No
     command = ("import", "--files", str(tmp_path), "--replace", "-y")
 
     def staged() -> set[str]:
-        find = ("find", f"{FOLDER}/{STAGING}", "-type", "f", "-size", "2000c", "-printf", "%i\\n")
+        find = ("find", f"{FOLDER}/{INCOMING}", "-type", "f", "-size", "2000c", "-printf", "%i\\n")
         return set(site.inside("a", *find, check=False).split())
 
     # A test run in the background ignores SIGINT, and the command would inherit that.

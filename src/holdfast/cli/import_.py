@@ -4,7 +4,7 @@ import asyncio
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -47,6 +47,7 @@ from holdfast.moving.database import (
 )
 from holdfast.moving.source import InputFile
 from holdfast.moving.uploads import (
+    FileTree,
     OldUploads,
     Size,
     UploadFolder,
@@ -54,7 +55,6 @@ from holdfast.moving.uploads import (
     examine,
     look,
     on_disk,
-    room_bytes,
     spread,
     upload_folders,
 )
@@ -73,7 +73,7 @@ from holdfast.views.text import clean, counted, listed
 
 COMMAND = "import"
 SHOW_S = 0.5
-ALL_OR_NOTHING = "the dump and each folder were imported completely or not at all; run the same command to continue"
+ALL_OR_NOTHING = "tables and files are replaced only when all have arrived; run the same command to continue"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class Data:
 class Files:
     """Files that move in, and where to."""
 
-    old: OldUploads
+    tree: FileTree
     places: tuple[UploadFolder, ...]
 
 
@@ -134,7 +134,7 @@ def import_(
     file: FileOption = CLUSTER_FILE,
     yes: YesOption = False,
 ) -> None:
-    """Import an existing site's database and uploads into an application: each completely or not at all.
+    """Import an existing site's database and uploads into an application.
 
     It reads the whole dump first, shows what is in it, and asks. It counts the rows and files that arrive, and then
     opens an application that is closed_until_import.
@@ -145,17 +145,17 @@ def import_(
     layer = application(file, design.spec, app)
     # First what costs no time to find out.
     database = dump and database_of(design, layer)
-    found = _files(design, layer, files, into) if files else ()
-    data = read_dump(dump, database) if dump and database else None
-    if not plan:
-        bring(cluster_of(file, design), layer, data, found, replace, yes)
-        return
-    answers = load_answers(file)
-    own = answers if len(design.spec.of_kind("app")) == 1 else None
-    move = move_of(layer, records(file), own, _sizes(data, found))
-    typer.echo(folded(move_plan(design, layer, move, answers)), nl=False)
-    if data or found:
-        _try(file, design, data, found)
+    with files_for(file, design, layer, _uploads(design, layer, files, into) if files else {}) as found:
+        data = read_dump(dump, database) if dump and database else None
+        if not plan:
+            bring(cluster_of(file, design), layer, data, found, replace, yes)
+            return
+        answers = load_answers(file)
+        own = answers if len(design.spec.of_kind("app")) == 1 else None
+        move = move_of(layer, records(file), own, _sizes(data, found))
+        typer.echo(folded(move_plan(design, layer, move, answers)), nl=False)
+        if data or found:
+            _try(file, design, data, found)
 
 
 def bring(cluster: Cluster, layer: str, data: Data | None, files: Sequence[Files], replace: bool, yes: bool) -> None:
@@ -232,7 +232,7 @@ def _name_lacking(present: Present) -> None:
 
 
 def _sizes(data: Data | None, files: Sequence[Files]) -> tuple[int, int]:
-    return data.dump.stat().st_size if data else 0, sum(each.old.size.size_bytes for each in files)
+    return data.dump.stat().st_size if data else 0, sum(each.tree.size.size_bytes for each in files)
 
 
 def _back_up_data(cluster: Cluster, layer: str) -> None:
@@ -265,22 +265,28 @@ def read_dump(dump: Path, database: Database) -> Data:
     return Data(dump, contents, database, time.monotonic() - begun_s)
 
 
-def _files(design: Design, layer: str, path: Path, into: str) -> tuple[Files, ...]:
+def _uploads(design: Design, layer: str, path: Path, into: str) -> dict[str, OldUploads]:
     """Return the files for each folder that is meant. Raises UsageError when that is not clear."""
     known = SiteOptions.of(design.spec.layers[layer]).files
     if known[1:] and not into and (found := spread(path, known)):
-        return tuple(files_for(design, layer, folder, old) for folder, old in found.items())
+        return found
     folder = upload_folders(design, layer, into)[0].folder
-    return (files_for(design, layer, folder, examine(path, folder)),)
+    return {folder: examine(path, folder)}
 
 
-def files_for(design: Design, layer: str, folder: str, old: OldUploads) -> Files:
-    """Return files with their places, and say how many they are. Raises UsageError without rsync."""
-    transfer.require_rsync()
-    say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
-    if old.links:
-        say(f"left out, as links or special files: {listed(old.links)}")
-    return Files(old, upload_folders(design, layer, folder))
+@contextmanager
+def files_for(file: Path, design: Design, layer: str, uploads: Mapping[str, OldUploads]) -> Iterator[list[Files]]:
+    """Yield the files of each folder with their places, and say how many they are. Raises as `on_disk`."""
+    with ExitStack() as unpacked:
+        found = []
+        for folder, old in uploads.items():
+            transfer.require_rsync()
+            say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
+            if old.links:
+                say(f"left out, as links or special files: {listed(old.links)}")
+            tree = unpacked.enter_context(on_disk(old, file.resolve().parent / FOLDER))
+            found.append(Files(tree, upload_folders(design, layer, folder)))
+        yield found
 
 
 @contextmanager
@@ -323,23 +329,13 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
                     # A dump may quote names that need no quotes.
                     dumped = {name.replace('"', "") for name in (*data.contents.rows, *data.contents.views)}
                     lacking = [clean(name) for name in names if name.replace('"', "") not in dumped]
+        # Space first: looking writes a mark, which a full disk would refuse with a less helpful error.
+        await transfer.require_space(fleet, [(place, one.tree) for one in files for place in one.places])
         for one in files:
-            # Room first: looking writes a mark, which a full disk would refuse with a less helpful error.
-            for place in (each for each in one.places if each.member.host in fleet.wires):
-                _require_room(place, _sizes(None, files)[1], await room_bytes(fleet, place))
             for place, size in (await look(fleet, one.places)).items():
                 if size.files:
                     folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
     return Present(tables, tuple(folders), tuple(lacking))
-
-
-def _require_room(place: UploadFolder, needed_bytes: int, left_bytes: int) -> None:
-    if needed_bytes > left_bytes:
-        where = f"folder {place.folder} on {place.member.host}"
-        raise RunError(
-            f"the files have {needed_bytes / 1e6:,.0f} MB, and {where} has room for {left_bytes / 1e6:,.0f} MB "
-            "beside its present ones; nothing was changed. Make room on that disk, or get a larger one"
-        )
 
 
 async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool = False) -> Arrived:
@@ -352,24 +348,17 @@ async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool =
 
 
 async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
-    begun_s = time.monotonic()
-    # Before the lock is taken: nothing renews that while an archive is unpacked.
-    with on_disk(files.old, cluster.vault.path.parent) as (source, sizes):
-        async with cluster.undisturbed(COMMAND) as fleet:
-            for place in await look(fleet, files.places):
-                await _copy(fleet, place, source, sizes)
-                arrived.files[f"in {place.folder} on {place.member.host}"] = files.old.size, await count(fleet, place)
-    arrived.files_s += time.monotonic() - begun_s
-
-
-async def _copy(fleet: Fleet, place: UploadFolder, source: Path, sizes: Mapping[str, int]) -> None:
-    host, names = place.member.host, list(sizes)
-    changed = await transfer.changed_files(fleet.wires[host], place, source, names)
-    say(f"{len(changed):,} of {counted(len(names), 'file')} for {place.folder} on {host} are new or changed")
-    changed_sizes = {name: sizes[name] for name in changed}
-    with _pace(f"files to {host}", sum(changed_sizes.values())) as on_progress:
-        await transfer.stage(fleet.wires[host], place, source, changed_sizes, on_progress)
-    await transfer.publish(fleet.wires[host], place, names, changed)
+    async with cluster.undisturbed(COMMAND) as fleet:
+        begun_s, size = time.monotonic(), files.tree.size
+        for place in await look(fleet, files.places):
+            wire, where = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
+            changed = await transfer.changed_files(wire, place, files.tree)
+            say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {where}")
+            with _pace(f"files to {place.member.host}", changed.size.size_bytes) as on_progress:
+                await transfer.send(wire, place, changed, on_progress)
+            await transfer.publish(wire, place, files.tree, changed)
+            arrived.files[where] = size, await count(fleet, place)
+        arrived.files_s += time.monotonic() - begun_s
 
 
 def _tell(data: Data | None, arrived: Arrived) -> None:

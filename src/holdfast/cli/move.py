@@ -217,9 +217,10 @@ def _import(file: Path, site: OldSite, data: Data, rewriting: Rewriting, yes: bo
         raise KnownError(f"layer {database.layer} cannot hold the data of WordPress: its engine was changed")
     database = replace(database, dumps=replace(database.dumps, load=database.dumps.editing(rewriting)))
     folders = filter(site.brings, _options(design)["files"])
-    found = [files_for(design, LAYER, each, examine(site.folder / each, each)) for each in folders]
-    # What a closed site has is from an attempt that stopped.
-    bring(cluster, LAYER, replace(data, database=database), found, replace=True, yes=yes)
+    uploads = {folder: examine(site.folder / folder, folder) for folder in folders}
+    with files_for(file, design, LAYER, uploads) as found:
+        # What a closed site has is from an attempt that stopped.
+        bring(cluster, LAYER, replace(data, database=database), found, replace=True, yes=yes)
     say(f"the old address or folder was replaced in {counted(rewriting.changed.total(), 'value')}")
     if rewriting.left:
         values = counted(rewriting.left.total(), "value")

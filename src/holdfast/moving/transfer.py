@@ -1,6 +1,6 @@
 """Copying an old site's files into a folder of the application, with rsync.
 
-Only files whose size or time differs are sent. They wait in a staging folder, where an interrupted import finds them
+Only files whose size or time differs are sent. They wait in a hidden folder, where an interrupted import finds them
 again, and `service/publish.py` puts them in place when all have arrived.
 """
 
@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing, suppress
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -18,7 +18,9 @@ from tempfile import TemporaryFile
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program
 from holdfast.moving.source import PIECE_BYTES
-from holdfast.moving.uploads import STAGING, UploadFolder
+from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, room_bytes
+from holdfast.runner.errors import RunError
+from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError, once
 
 # In a shared folder each file waits for several round trips and disks. sshd allows a connection ten sessions.
@@ -37,31 +39,44 @@ def require_rsync() -> None:
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")
 
 
-async def changed_files(wire: Wire, place: UploadFolder, source: Path, names: Sequence[str]) -> list[str]:
-    """Return those of the files in ``source`` that the folder lacks, or has with another size or time.
+async def changed_files(wire: Wire, place: UploadFolder, tree: FileTree) -> FileTree:
+    """Return the files that the folder lacks, or has with another size or time. Raises WireError."""
+    items = _rsync(wire, place, tree.root, list(tree.sizes), ".", "--dry-run")
+    unchanged = {name async for name, differs in items if not differs}
+    return tree.only(name for name in tree.sizes if name not in unchanged)
+
+
+async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, FileTree]]) -> None:
+    """Raise RunError unless the changed files for all folders of a host fit beside the present ones there.
 
     Raises WireError.
     """
-    items = _rsync(wire, place, source, names, ".", "--dry-run")
-    unchanged = {name async for name, differs in items if not differs}
-    return [name for name in names if name not in unchanged]
+    for host, wire in fleet.wires.items():
+        on_host = [(place, tree) for place, tree in imports if place.member.host == host]
+        needed_bytes = sum(tree.size.size_bytes for _, tree in on_host)
+        free_bytes = min([await room_bytes(fleet, place) for place, _ in on_host], default=0)
+        if needed_bytes > free_bytes:
+            needed_bytes = sum([(await changed_files(wire, place, tree)).size.size_bytes for place, tree in on_host])
+        if needed_bytes > free_bytes:
+            raise RunError(
+                f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for {free_bytes / 1e6:,.0f} "
+                "MB beside its present ones; nothing was changed. Make room on that disk, or get a larger one"
+            )
 
 
-async def stage(
-    wire: Wire, place: UploadFolder, source: Path, sizes: Mapping[str, int], on_progress: Callable[[int], None]
-) -> None:
-    """Copy files into the staging folder, except those that an earlier run has copied. Raises WireError.
+async def send(wire: Wire, place: UploadFolder, tree: FileTree, on_progress: Callable[[int], None]) -> None:
+    """Copy files into the folder for incoming files, except those that an earlier run has copied.
 
-    ``sizes``: the bytes of each file, by its path in ``source``. ``on_progress`` gets the bytes that are done.
+    ``on_progress`` gets the bytes that are done. Raises WireError.
     """
-    names, done_bytes = list(sizes), 0
+    names, done_bytes = list(tree.sizes), 0
 
     async def copy(share: Sequence[str]) -> None:
         nonlocal done_bytes
         # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
-        async with aclosing(_rsync(wire, place, source, share, f"{STAGING}/", "--inplace")) as items:
+        async with aclosing(_rsync(wire, place, tree.root, share, f"{INCOMING}/", "--inplace")) as items:
             async for name, _ in items:
-                done_bytes += sizes.get(name, 0)
+                done_bytes += tree.sizes.get(name, 0)
                 on_progress(done_bytes)
 
     share_length = max(FILES_PER_STREAM, len(names) // MAX_STREAMS + 1)
@@ -73,10 +88,11 @@ async def stage(
         raise failures.exceptions[0] from None
 
 
-async def publish(wire: Wire, place: UploadFolder, wanted: Sequence[str], staged: Sequence[str]) -> None:
-    """Put the ``staged`` files in place, and delete all that are not ``wanted``. Raises WireError."""
-    argv = place.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), STAGING))
-    async for _ in wire.lines(argv, once(json.dumps({"wanted": wanted, "staged": staged}).encode())):
+async def publish(wire: Wire, place: UploadFolder, wanted: FileTree, sent: FileTree) -> None:
+    """Put the ``sent`` files in place, and delete all that are not ``wanted``. Raises WireError."""
+    argv = place.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), INCOMING))
+    lists = {"wanted": list(wanted.sizes), "sent": list(sent.sizes)}
+    async for _ in wire.lines(argv, once(json.dumps(lists).encode())):
         pass
 
 

@@ -5,16 +5,16 @@ import secrets
 import shutil
 import tarfile
 import zipfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import IO, Self
 
 from holdfast.design.design import Design
+from holdfast.host import files
 from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
 from holdfast.model.member import Member
@@ -22,6 +22,7 @@ from holdfast.model.spec import SiteOptions
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import DAMAGED, PIECE_BYTES, ZIP_MAGIC, open_zip, unpacked
 from holdfast.runner.fleet import Fleet
+from holdfast.runner.vault import private_folder
 from holdfast.wire.base import WireError
 
 # Hears the name of what is neither a file nor a folder.
@@ -32,7 +33,7 @@ _HEADER_BYTES_MAX = 2**24
 # The Unix time of 1981. Zip archives cannot say less than 1980.
 _NO_TIME_UNTIL_S = 347155200
 # In the application's folder: the files of an import that has not ended.
-STAGING = ".import-new"
+INCOMING = ".import-new"
 # These scripts run as the application, in its folder. $1: a mark, $2: the host.
 # What Holdfast keeps there (.released) is none of the site's files.
 _COUNT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
@@ -44,7 +45,7 @@ mkdir ".import-$1-$2"
 {_COUNT}"""
 # Used, available and already staged (KiB).
 _ROOM = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
-du -sk {STAGING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
+du -sk {INCOMING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
 """
 _CLEAN = 'rm -rf ".import-$1-"*'
 
@@ -82,6 +83,23 @@ class OldUploads:
 
 
 @dataclass(frozen=True, slots=True)
+class FileTree:
+    """Files in a folder of this computer. ``sizes``: the bytes of each, by its path below ``root``."""
+
+    root: Path
+    sizes: Mapping[str, int]
+
+    def only(self, names: Iterable[str]) -> "FileTree":
+        """Return the tree with some of its files."""
+        return FileTree(self.root, {name: self.sizes[name] for name in names})
+
+    @property
+    def size(self) -> Size:
+        """The number of files, and their bytes."""
+        return Size(len(self.sizes), sum(self.sizes.values()))
+
+
+@dataclass(frozen=True, slots=True)
 class UploadFolder:
     """A folder of an application on one of its hosts, and how a host's program is run there as the application."""
 
@@ -91,8 +109,9 @@ class UploadFolder:
     is_shared: bool = False
 
     def inside(self, argv: Sequence[str]) -> tuple[str, ...]:
-        """Return the command that runs a program in the folder."""
-        return self.command(("sh", "-c", 'cd "$STATE_DIRECTORY/$0" && exec "$@"', self.folder, *argv))
+        """Return the command that runs a program of the system, never one of the release, in the folder."""
+        script = 'cd "$STATE_DIRECTORY/$0" && PATH=/usr/bin:/bin exec "$@"'
+        return self.command(("sh", "-c", script, self.folder, *argv))
 
     def run(self, script: str, mark: str = "") -> tuple[str, ...]:
         """Return the command that runs a script in the folder."""
@@ -273,22 +292,23 @@ def _parts(name: str) -> list[str]:
 
 
 @contextmanager
-def on_disk(old: OldUploads, scratch_parent: Path) -> Iterator[tuple[Path, dict[str, int]]]:
-    """Yield a folder that has the files, and the bytes of each by its path in there.
+def on_disk(old: OldUploads, scratch_parent: Path) -> Iterator[FileTree]:
+    """Yield the files in a folder.
 
     An archive is unpacked below ``scratch_parent`` while the block runs. Raises as `examine`, and UsageError if it
     does not fit there.
     """
     if old.path.is_dir():
         with uploads(old) as found:
-            yield old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in found}
+            yield FileTree(old.path.joinpath(*old.prefix), {upload.name: upload.size_bytes for upload in found})
         return
+    private_folder(scratch_parent)
     if shutil.disk_usage(scratch_parent).free < old.size.size_bytes:
         raise UsageError(f"{scratch_parent} has no space to unpack {old.path}: unpack it elsewhere, and import that")
-    with TemporaryDirectory(prefix="unpacked-", dir=scratch_parent) as scratch:
+    with files.scratch(scratch_parent) as scratch:
         with uploads(old) as found:
-            sizes = {upload.name: _unpack(upload, Path(scratch, upload.name)) for upload in found}
-        yield Path(scratch), sizes
+            sizes = {upload.name: _unpack(upload, scratch / upload.name) for upload in found}
+        yield FileTree(scratch, sizes)
 
 
 def _unpack(upload: Upload, path: Path) -> int:
@@ -339,5 +359,4 @@ async def _run(fleet: Fleet, place: UploadFolder, argv: tuple[str, ...]) -> str:
 
 
 def _size(text: str) -> Size:
-    files, size_bytes = text.split()
-    return Size(int(files), int(size_bytes))
+    return Size(*map(int, text.split()))

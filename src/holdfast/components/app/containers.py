@@ -95,15 +95,18 @@ def linkless(layer: Layer) -> str:
 
 
 def as_volume_owner(layer: Layer, argv: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the command that runs a program of the host as the user to whom a container has given its folder.
+    """Return the command that runs a program of the host with the user and the ID map of a container.
 
-    It sees the folder without links, and is refused while that still belongs to root.
+    That user is the owner of the application's folder. The command fails while that is still the host's root.
     """
-    script = """cd "$0" && uid=$(stat --format=%u .) && gid=$(stat --format=%g .) || exit
-[ "$uid" != 0 ] || { echo "the application has not started on this host yet" >&2; exit 1; }
-exec setpriv --reuid="$uid" --regid="$gid" --clear-groups --no-new-privs env STATE_DIRECTORY=. "$@"
+    first, _ = ids_of(layer)
+    script = f"""cd "$0" || exit
+uid=$(($(stat --format=%u .) - {first})) gid=$(($(stat --format=%g .) - {first}))
+[ "$uid" -ge 0 ] || {{ echo "the application has not started on this host yet" >&2; exit 1; }}
+exec setpriv --clear-groups --no-new-privs unshare --map-users=0:{first}:{IDS} --map-groups=0:{first}:{IDS} \\
+    --setuid="$uid" --setgid="$gid" env STATE_DIRECTORY="$0" "$@"
 """
-    return ("sh", "-c", script, linkless(layer), *argv)
+    return ("sh", "-c", script, state(layer), *argv)
 
 
 def container_options(context: Context) -> Iterator[str]:

@@ -1,7 +1,7 @@
-"""The last step of a file import: publish STAGING, in the application's folder.
+"""The last step of a file import: publish INCOMING, in the application's folder.
 
-Standard input is JSON: ``wanted``, the paths of all files of the import, and ``staged``, those that are in the folder
-STAGING. Afterwards the current folder has the wanted files and no others. A second run continues an interrupted one.
+Standard input is JSON: ``wanted``, the paths of all files of the import, and ``sent``, those that are in the folder
+INCOMING. Afterwards the current folder has the wanted files and no others.
 """
 
 import json
@@ -64,17 +64,17 @@ def flush() -> None:
     subprocess.run(("sync", "--file-system", "."), check=True)
 
 
-def main(staging: Path) -> None:
-    """Publish the staged files, then delete the unwanted ones. Nothing changes before all input has arrived."""
+def main(incoming: Path) -> None:
+    """Publish the incoming files, then delete the unwanted ones. Nothing changes before all input has arrived."""
     lists = json.load(sys.stdin)
     # From here on it does not need the operator's connection.
     for number in (signal.SIGHUP, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
-    staging.mkdir(exist_ok=True)
+    incoming.mkdir(exist_ok=True)
     # An interrupted import of another source may have left files.
-    prune(staging, lists["staged"])
+    prune(incoming, lists["sent"])
     flush()
-    merge(staging, Path())
+    merge(incoming, Path())
     flush()
     prune(Path(), lists["wanted"])
 
