@@ -18,7 +18,7 @@ STATE = Path(FOLDER)
 @pytest.fixture
 def desk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Desk:
     for verb in ("up", "down"):
-        monkeypatch.setattr(Lab, verb, lambda _: None)
+        monkeypatch.setattr(Lab, verb, lambda *_: None)
     a_shop(tmp_path)
     return Desk(tmp_path, monkeypatch, capsys)
 

@@ -81,10 +81,10 @@ def test_a_replica_logs_in_wherever_a_rotation_is_interrupted(phases: list[Value
             assert set(logins) <= {(role["name"], role["password"]) for role in known if role["name"] in admitted}
 
 
-def test_nothing_old_is_left_but_the_key_of_the_backups(phases: list[Values]) -> None:
+def test_nothing_old_is_left_but_what_backups_and_snapshots_need(phases: list[Values]) -> None:
     before, after = phases[0], "".join(phases[-1].values())
     secret = {name: text for name, text in before.items() if name[0] != "/" and len(text) > 20 and "@@" not in text}
-    assert [name for name, text in secret.items() if text in after] == ["backup/key"]
+    assert [name for name, text in secret.items() if text in after] == ["backup/key", "lockout-grown"]
 
 
 def test_only_browsers_get_time_to_learn_the_new_authority(phases: list[Values]) -> None:

@@ -84,6 +84,8 @@ SAID_OUTSIDE = {
     ("src/holdfast/wire/cache.py", "redis"),
     *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
     ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
+    # An import runs the program rsync, not the component that mirrors files to a second site with it.
+    *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
     # What HAProxy calls the service that tells its own metrics.
     ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
 }

@@ -90,6 +90,7 @@ ONE_WAY = {
 # Who does one of those by itself, each with its reason.
 DOES_IT_ITSELF = {
     "host/": "the one way",
+    "moving/service/publish.py": "it imports nothing of ours, and its flush takes as long as the data need",
     "runner/onhost/switch.py": "it undoes a fault when nothing else of ours may work, so it imports nothing of ours",
 }
 # Who sleeps in a loop by itself, each with its reason.

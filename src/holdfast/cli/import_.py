@@ -280,7 +280,7 @@ def files_for(file: Path, design: Design, layer: str, uploads: Mapping[str, OldU
     with ExitStack() as unpacked:
         found = []
         for folder, old in uploads.items():
-            transfer.require_rsync()
+            transfer.require_program()
             say(f"{old.path}: {counted(old.size.files, 'file')} for {folder}")
             if old.links:
                 say(f"left out, as links or special files: {listed(old.links)}")

@@ -6,7 +6,9 @@ By its option ``files`` an application names the folders whose files it keeps. T
 
 import re
 
-from holdfast.model.spec import Layer, SiteOptions, Spec
+from pydantic import Field
+
+from holdfast.model.spec import Layer, Options, SiteOptions, Spec
 
 # What is mounted lies in here. Nobody but root writes to this folder, so none of its names is ever a stranger's link.
 ROOT = "/srv/files"
@@ -17,6 +19,16 @@ _SYSTEM_PATH = re.compile(
     r"/(boot|dev|etc|proc|sys|(usr/)?s?bin|var/(backups|log|spool))(/.*)?"
     r"|/(home(/[^/]+)?|opt|root|srv|tmp|usr(/[^/]+)?|var(/lib)?)?|.*/\.(aws|gnupg|kube|ssh)(/.*)?"
 )
+
+
+class SharedFolderOptions(Options):
+    """Options of a layer of kind files that its applications must know."""
+
+    write_behind: bool = Field(
+        default=False,
+        description="Collects small writes, which makes large uploads many times as fast. A failed write may then be "
+        "reported only by `close`, so **every application must check that**, as Python and Node do. Not with PHP.",
+    )
 
 
 def mounted(folder: str) -> str:

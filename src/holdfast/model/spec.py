@@ -150,11 +150,6 @@ class SiteOptions(Options):
         """Whether programs beside its web server work off what it keeps for them."""
         return False
 
-    @property
-    def ignores_close_errors(self) -> bool:
-        """Whether it is known to take a file for written although closing it has failed."""
-        return False
-
 
 class ShardedOptions(Options):
     """Base for engines whose servers share the data out: none leads, and clients speak to all of them."""

@@ -33,7 +33,7 @@ _ITEM = re.compile(rb"([<.])f.{7,9} \| (.*)\n")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
 
 
-def require_rsync() -> None:
+def require_program() -> None:
     """Raise UsageError if this computer has no rsync."""
     if not shutil.which("rsync"):
         raise UsageError("importing files needs the program rsync, which is not on this computer: install it")

@@ -7,7 +7,7 @@ from itertools import permutations
 from holdfast.components.app.spec import NO_DATABASE, AppOptions, caches, ids_of, port_of, shards, source
 from holdfast.components.app.writable import problems
 from holdfast.model.fields import shown
-from holdfast.model.folders import shared
+from holdfast.model.folders import SharedFolderOptions, shared
 from holdfast.model.spec import NO_CACHE, Layer, Problem, Spec
 
 # What is done with an application's directory.
@@ -23,7 +23,7 @@ GIVEN = ("CACHE_URL", "DATABASE_REPLICA_URL", "DATABASE_URL", "HOST", "PORT")
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return what is wrong with the options of an application."""
     found = (*_name(layer), *_origin(spec, layer), *_port(layer), *_environment(spec, layer), *_database(spec, layer))
-    found += tuple(problems(spec, layer))
+    found += (*problems(spec, layer), *_write_behind(spec, layer))
     return (*found, *_cache(spec, layer), *_domains(spec, layer), *_ids(spec, layer), *_files(spec, layer))
 
 
@@ -32,6 +32,17 @@ def _name(layer: Layer) -> tuple[Problem, ...]:
         return ()
     message = "an application cannot be called rollback: holdfast release rollback is a command"
     return (Problem(("layers", layer.name), message, "take another name", on_key=True),)
+
+
+def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
+    """Refuse delayed writes for PHP, also where a command starts it: it ignores the errors of close()."""
+    options = AppOptions.of(layer)
+    runs_php = options.php or any(name.startswith("php") for name in (*options.packages, *options.command.split()))
+    for folder in sorted({*options.shared_files(spec).values()}):
+        if runs_php and SharedFolderOptions.of(spec.layers[folder]).write_behind:
+            message = f"{layer.name} runs PHP, which would acknowledge uploads that could not be written"
+            hint = "leave it out: move_uploaded_file() is fast without it"
+            yield Problem(("layers", folder, "write_behind"), message, hint)
 
 
 def _files(spec: Spec, layer: Layer) -> Iterator[Problem]:

@@ -210,11 +210,6 @@ class AppOptions(SiteOptions):
         return bool(self.schedule) or any(each.single for each in self.workers.values())
 
     @property
-    def ignores_close_errors(self) -> bool:
-        """PHP does, also when a command starts it."""
-        return bool(self.php) or any(name.startswith("php") for name in (*self.packages, *self.command.split()))
-
-    @property
     def keeps_jobs(self) -> bool:
         """Whether it has workers."""
         return bool(self.workers)

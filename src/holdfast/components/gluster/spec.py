@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from pydantic import Field
 
 from holdfast.model.component import Context
-from holdfast.model.folders import owner, users
+from holdfast.model.folders import SharedFolderOptions, owner, users
 from holdfast.model.note import Note, Topic
 from holdfast.model.outage import LASTING, NONE, Impact, Loss, Outage
-from holdfast.model.spec import Finding, Layer, Options, Problem, SiteOptions, Spec
+from holdfast.model.spec import Finding, Layer, Problem, Spec
 
 # Two of three decide: so neither side of a split takes what the other one refuses.
 COPIES = 3
@@ -17,7 +17,7 @@ MAJORITY = 2
 SILENCE_S = 6.0
 
 
-class FolderOptions(Options):
+class FolderOptions(SharedFolderOptions):
     """Options of a shared folder."""
 
     locking: bool = Field(
@@ -25,28 +25,17 @@ class FolderOptions(Options):
         description="For applications that change a file in place under `flock`, such as a counter or a JSON list. "
         "It switches the caches of each host off, so reading is slower. Without it, such changes get lost.",
     )
-    write_behind: bool = Field(
-        default=False,
-        description="Collects small writes, which makes large uploads many times as fast. A failed write may then be "
-        "reported only by `close`, so **every application must check that**, as Python and Node do. Not with PHP.",
-    )
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:
     """Return what keeps the folder from being kept safely, or from being used."""
-    return (*_hosts(spec, layer), *_users(spec, layer), *_write_behind(spec, layer))
+    return (*_hosts(spec, layer), *_users(spec, layer), *_write_behind(layer))
 
 
-def _write_behind(spec: Spec, layer: Layer) -> Iterator[Problem]:
+def _write_behind(layer: Layer) -> Iterator[Problem]:
     options, path = FolderOptions.of(layer), ("layers", layer.name, "write_behind")
-    if not options.write_behind:
-        return
-    if options.locking:
+    if options.write_behind and options.locking:
         yield Problem(path, "the next holder of a lock would miss delayed writes", "leave it or locking out")
-    for site in users(spec, layer):
-        if SiteOptions.of(site).ignores_close_errors:
-            message = f"{site.name} runs PHP, which would acknowledge uploads that could not be written"
-            yield Problem(path, message, "leave it out: move_uploaded_file() is fast without it")
 
 
 def _hosts(spec: Spec, layer: Layer) -> Iterator[Problem]:
