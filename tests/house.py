@@ -20,6 +20,19 @@ RULED = ("src", "tests", "scripts", "examples", "benchmarks", ".ci")
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 Definition = Function | ast.ClassDef
+# Words said outside their home that are tolerated, each with its reason.
+SAID_OUTSIDE = {
+    # Debian's package would make a database of its own while the image is built, before any design is applied.
+    ("src/holdfast/lab/image.py", "postgresql"),
+    # The name of the Python client that speaks to any cache of this kind; nowhere else is it imported.
+    ("src/holdfast/wire/cache.py", "redis"),
+    *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
+    ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
+    # An import runs the program rsync, not the component that mirrors files to a second site with it.
+    *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
+    # What HAProxy calls the service that tells its own metrics.
+    ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
+}
 
 
 @dataclass(frozen=True, slots=True)

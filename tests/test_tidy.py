@@ -76,19 +76,6 @@ LODGERS = {
 }
 # Names of components that are ordinary words or words of the spec: these may be said anywhere.
 ORDINARY = {"app", "base", "pki", "firewall", "hardware", "staging", "watcher", "wireguard"}
-# Words said outside their home that are tolerated, each with its reason.
-SAID_OUTSIDE = {
-    # Debian's package would make a database of its own while the image is built, before any design is applied.
-    ("src/holdfast/lab/image.py", "postgresql"),
-    # The name of the Python client that speaks to any cache of this kind; nowhere else is it imported.
-    ("src/holdfast/wire/cache.py", "redis"),
-    *(("src/holdfast/design/planning/software.py", each) for each in ("postgres", "postgresql", "galera", "mariadb")),
-    ("src/holdfast/design/planning/software.py", "redis"),  # People name what they have; `init` finds its engine.
-    # An import runs the program rsync, not the component that mirrors files to a second site with it.
-    *((f"src/holdfast/{path}", "rsync") for path in ("moving/transfer.py", "components/app/build.py")),
-    # What HAProxy calls the service that tells its own metrics.
-    ("src/holdfast/components/haproxy/templates/haproxy.cfg.j2", "prometheus"),
-}
 
 LINES_OF_FUNCTION = 70
 LINES_OF_FILE = 400
@@ -193,7 +180,8 @@ def homes() -> dict[str, str]:
 def said_outside(path: Path, text: str) -> set[str]:
     """The names of engines in a text that stands outside their folder."""
     said = house.words(text) & homes().keys()
-    return {word for word in said if homes()[word] != home_of(path) and (house.name(path), word) not in SAID_OUTSIDE}
+    strays = {word for word in said if homes()[word] != home_of(path)}
+    return {word for word in strays if (house.name(path), word) not in house.SAID_OUTSIDE}
 
 
 def test_an_engine_is_named_in_its_own_folder_only() -> None:
