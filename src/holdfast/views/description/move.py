@@ -113,12 +113,12 @@ def _basis(parts: Mapping[str, Transfer]) -> Iterator[str]:
         and parts[UPLOADS].import_s > max(SWITCH_S, dump_s / 4)
     ):
         yield (
-            "If you can stop new uploads earlier, import them beforehand. The outage then shrinks to about "
+            "Import the uploads beforehand: a second import sends only changes. The outage then shrinks to about "
             f"{amount(outage_s(parts[DATABASE]))}."
         )
     if DATABASE in parts and _too_long(parts[DATABASE]):
         yield (
-            "That is more than a night. Holdfast always copies everything; for a short outage, a database "
+            "That is more than a night. A dump is always loaded in full; for a short outage, a database "
             "administrator must set up replication from the old system."
         )
 
