@@ -40,7 +40,7 @@ def built_by(holdfast: Path, folder: Path, spec: str) -> Iterator[LabCluster]:
 
 @pytest.fixture
 def old(tmp_path: Path) -> Iterator[LabCluster]:
-    """The example with backups, metrics and logs, built by the last version, which had no watchers by default."""
+    """The example with backups, metrics and logs, built by the last version."""
     released = RELEASED.findall((ROOT / "CHANGELOG.md").read_text())
     version, commit = next(each for each in released if each[0] != __version__)
     folder = tmp_path / "old"
@@ -48,7 +48,6 @@ def old(tmp_path: Path) -> Iterator[LabCluster]:
     assert run(folder, holdfast, "--version").split() == ["holdfast", version]
     spec = spec_of("former", "10.87.3").replace("layers:\n", f"layers:\n{UPKEEP}")
     with built_by(holdfast, folder, spec) as cluster:
-        # The first backup of 0.1.0 can time out on a new replica, and is then retried only after ten minutes.
         run(folder, holdfast, "backup", "run", "-y")
         yield cluster
 
