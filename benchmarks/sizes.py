@@ -18,7 +18,7 @@ from benchmarks.plan import HOLDFAST, ROOT, CommandError, machines_for, run, say
 from holdfast.lab.lab import lab_obstacle
 
 TITLE = "Large uploads and many files"
-HOST, VIP, FOLDER = "10.78.4.11", "10.78.4.100", "/var/lib/app/uploads"
+HOST, VIP, FOLDER = "10.78.4.11", "10.78.4.100", "/srv/files/uploads/app"
 SPEC = f"""\
 name: sizes
 hosts: {{a: {HOST}, b: 10.78.4.12, c: 10.78.4.13}}
