@@ -1,8 +1,9 @@
-"""What `databases.py` runs on a lab machine. `URL` is an application's ``DATABASE_URL``.
+"""What the benchmarks of databases run on a lab machine. `URL` is an application's ``DATABASE_URL``.
 
 used UNIT…       processor time (s) and memory (MB) of units
 sysbench WORD…   sysbench's mix of reads and writes
 write            row after row until its input ends; then the longest gap (s), and the acknowledged rows that are lost
+trickle          four rows a second until its input ends; prints the Unix time of each acknowledgement
 """
 
 import json
@@ -82,6 +83,22 @@ def write() -> tuple[float, int]:
     return gap_s, len(lost)
 
 
+def trickle() -> None:
+    """Write as a light customer does. A restore may take the table away, so each session creates it."""
+    session = None
+    while not select([sys.stdin], [], [], 0.25)[0]:
+        try:
+            if session is None:
+                session = cursor()
+                session.execute("CREATE TABLE IF NOT EXISTS ticks (at BIGINT PRIMARY KEY)")
+            session.execute("INSERT INTO ticks VALUES (%s)", (time.time_ns(),))
+            sys.stdout.write(f"{time.time()}\n")
+            sys.stdout.flush()
+        except Exception:  # The two drivers have no error in common.
+            session = None
+    sys.exit()
+
+
 if __name__ == "__main__":
-    verb: Any = {"used": used, "sysbench": sysbench, "write": write}[sys.argv[1]]
+    verb: Any = {"used": used, "sysbench": sysbench, "write": write, "trickle": trickle}[sys.argv[1]]
     json.dump(verb(*sys.argv[2:]), sys.stdout)

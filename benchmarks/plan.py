@@ -24,6 +24,7 @@ from typing import Any
 from benchmarks import page, rivals
 from holdfast.cli.common import open_design
 from holdfast.design.design import Design
+from holdfast.lab.disk import DEFAULT_SIZE_GB
 from holdfast.lab.lab import lab_obstacle
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -96,15 +97,15 @@ def say(text: str) -> None:
     sys.stderr.write(f"{text}\n")
 
 
-def run(argv: Sequence[str], folder: Path) -> subprocess.CompletedProcess[str]:
+def run(argv: Sequence[str], folder: Path, timeout_s: float = TIMEOUT_S) -> subprocess.CompletedProcess[str]:
     """Run a command to its end. Raises CommandError when it fails or takes too long."""
     environment = {**os.environ, **rivals.ENVIRONMENT, "ANSIBLE_HOME": str(folder / "ansible")}
     try:
         done = subprocess.run(
-            argv, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=TIMEOUT_S
+            argv, cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=timeout_s
         )
     except subprocess.TimeoutExpired:
-        raise CommandError(f"{' '.join(argv)} took longer than {TIMEOUT_S:g} s") from None
+        raise CommandError(f"{' '.join(argv)} took longer than {timeout_s:g} s") from None
     if done.returncode:
         raise CommandError(f"{' '.join(argv)} failed ({done.returncode}):\n{(done.stdout + done.stderr)[-3000:]}")
     return done
@@ -130,7 +131,7 @@ def cpu_of_children_s() -> float:
 
 
 @contextmanager
-def machines_for(spec: str, *sources: Path) -> Iterator[Path]:
+def machines_for(spec: str, *sources: Path, disk_gb: int = DEFAULT_SIZE_GB) -> Iterator[Path]:
     """Make a lab of empty machines; yields its folder. Nothing of it stays, on SIGTERM neither.
 
     ``sources``: folders that are copied beside the cluster file, as the sample shop is.
@@ -142,7 +143,7 @@ def machines_for(spec: str, *sources: Path) -> Iterator[Path]:
         (folder / "cluster.yaml").write_text(spec.replace("PACKAGES", PACKAGES))
         before = signal.signal(signal.SIGTERM, _leave)
         try:
-            run([*HOLDFAST, "lab", "up"], folder)
+            run([*HOLDFAST, "lab", "up", "--disk-gb", str(disk_gb)], folder)
             yield folder
         finally:
             signal.signal(signal.SIGTERM, before)

@@ -174,11 +174,11 @@ def inside(folder: Path, host: str, script: str, stdin: bytes = b"") -> bytes:
     return done.stdout
 
 
-def set_up(folder: Path) -> None:
-    """Make the cluster, and give the plain server the same two releases."""
+def set_up(folder: Path, applications: tuple[str, ...] = ("blog", "shop")) -> None:
+    """Make the cluster, and give the plain server the same releases."""
     (folder / THREE).write_text((folder / "cluster.yaml").read_text().replace(FOURTH, ""))
     run([*HOLDFAST, "apply", "--yes", "--file", THREE], folder)
-    for name in ("blog", "shop"):
+    for name in applications:
         packed = inside(folder, "a", f"tar -C /opt/holdfast/app-{name}/current -c .")
         inside(folder, "plain", f"mkdir -p /srv/{name} && tar -C /srv/{name} -x", packed)
     inside(folder, "plain", Path(__file__).with_name("plain_server.sh").read_text())
