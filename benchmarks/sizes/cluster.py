@@ -3,7 +3,7 @@
 import shutil
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,7 +18,7 @@ from holdfast.cli.lab import lab_of
 from holdfast.lab.processes import directory
 
 # Each operation fills in its result. They run in the order of the dictionary.
-Operations = dict[str, Callable[[Result], None]]
+Operations = Mapping[str, Callable[[Result], None]]
 # The same at every size, as the engines' settings follow the disk. The images are sparse.
 DISK_GB = 40
 # This host keeps the backups and runs the customer, so it never loses its power.
