@@ -95,6 +95,31 @@ def test_the_standby_has_the_same_files_and_lets_no_application_in(sites: LabClu
     sites.holdfast("plan")
 
 
+def test_a_large_folder_is_not_walked_through_the_mounts(sites: LabCluster, measured: Measured) -> None:
+    def count_requests() -> int:
+        """Return how many the client of the site in charge has got from the kernel."""
+        script = "grep ^syscr /proc/$(systemctl show -P MainPID holdfast-files)/io"
+        return int(sites.inside("a", "sh", "-c", script).split()[1])
+
+    def read(name: str) -> str:
+        return sites.inside("z", "cat", f"{ROOT}/app/large/{name}", check=False)
+
+    # The pass that copies them is slow enough for quick ones to follow.
+    fill = "seq 10 | xargs -P5 -n1 sh -c 'mkdir $0; cd $0; seq 100 | split -l1'"
+    sites.inside("a", "sh", "-ec", f"cd {ROOT}; mkdir large; cd large; {fill}; chown -R app .; mv ../large ../app")
+    seconds_until(lambda: read("9/xdv") == "100\n", 120)
+    time.sleep(4 * PAUSE_S)
+    before = count_requests()
+    as_app(sites, "a", "cd large; echo new > '1/#new'; mv 2/xaa 3/moved")
+    seconds_until(lambda: (read("1/#new"), read("2/xaa"), read("3/moved")) == ("new\n", "", "1\n"))
+    time.sleep(2 * PAUSE_S)
+    requests = count_requests() - before
+    measured("requests to the mount in three passes over 1000 files", requests)
+    assert requests < 1000
+    as_app(sites, "a", "rm -r large")
+    seconds_until(lambda: not sites.inside("z", "find", f"{ROOT}/app", "-maxdepth", "1", "-name", "large"), 120)
+
+
 def test_a_planned_switch_loses_no_upload(sites: LabCluster, measured: Measured) -> None:
     with uploading() as acknowledged:
         for site in ("south", "north"):

@@ -214,10 +214,17 @@ class SharedFolderTerms(Terms):
     """A folder that is the same on several hosts, for applications on the same host. ``unit``: what mounts it.
 
     Where it is, and who owns what in it: see `model/folders.py`.
+
+    ``local_copy``: a plain directory on this host's disk with the files that are ``mounted``, if it has one. It is
+    far quicker to walk, and only for reading. Its inodes, link counts and times are its own. It has every change that
+    was acknowledged before the command ``is_current``, which root runs, if that succeeds.
     """
 
     kind: ClassVar[str] = "shared-folder"
     unit: str
+    local_copy: str = ""
+    mounted: str = ""
+    is_current: tuple[str, ...] = ()
 
 
 class MetricsStoreTerms(Terms):

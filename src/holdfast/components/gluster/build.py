@@ -40,7 +40,7 @@ PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
     *("handles", "preserving", "comparison", "scrubbing", "entries", "witness", "staleness", "admission"),
-    *("glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
+    *("currency", "glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
 )
 PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
 BRICK_PROGRAM = f"{LIBRARY}/gluster-brick"
@@ -103,8 +103,9 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers the mounted folder to applications on the same host; its servers talk to all members."""
     keeps = host.name in layer.hosts
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if keeps else ()
+    with_brick = SharedFolderTerms(MOUNT, f"{BRICKS}/{layer.name}", mounted(layer.name), (BRICK_PROGRAM, "current"))
     return Declaration(
-        offers=(Offer(SharedFolderTerms(MOUNT), PORT),),
+        offers=(Offer(with_brick if keeps else SharedFolderTerms(MOUNT), PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
         identities=(PURPOSE,),
     )

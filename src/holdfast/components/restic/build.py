@@ -25,7 +25,7 @@ from holdfast.model.retention import retention_days
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.storage import BackupOptions, Repository, Sftp, folder_of, repositories
 from holdfast.model.templates import render
-from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, StoreTerms, Terms
+from holdfast.model.terms import KeptFilesTerms, SavedFilesTerms, SharedFolderTerms, StoreTerms, Terms
 
 FOLDER = "/etc/restic"
 PACKAGE = "restic_files"
@@ -177,6 +177,9 @@ def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
             for each in applications
         },
     }
+    for binding in context.bound(SharedFolderTerms):
+        if (terms := binding.offer.terms).local_copy:
+            text["local_copy"] = {"path": terms.local_copy, "mounted": terms.mounted, "is_current": terms.is_current}
     content = json.dumps(text, indent=1, sort_keys=True) + "\n"
     return File(f"{FOLDER}/files.json", content, mode=0o600)
 

@@ -9,6 +9,7 @@ from holdfast.model.programs import LIBRARY, digest, package
 from holdfast.model.site_state import REPORTS
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
+from holdfast.model.terms import SharedFolderTerms
 
 PORT, PURPOSE = 8874, "mirror"
 FOLDER = "/etc/holdfast/mirror"
@@ -38,6 +39,7 @@ def build(context: Context) -> tuple[Part, ...]:
     programs = package(__package__, PACKAGE)
     identity = f"{value(f'{own}.crt')}\n{value(f'{own}.key')}\n"
     values = facts | {"folder": FOLDER, "library": LIBRARY, "name": PACKAGE, "digest": digest(programs)}
+    values["is_current"] = " ".join(_folder(context).is_current)
     return (
         *map(Package, ("python3", "rsync")),
         Package("socat", SERVER),
@@ -62,6 +64,7 @@ def settings(context: Context) -> dict[str, object]:
         "site": context.host.site,
         "layer": layer.name,
         "root": mounted(layer.name),
+        "local_copy": _folder(context).local_copy,
         "run": f"{REPORTS}/{layer.name}",
         "owners": {
             path.rpartition("/")[2]: owner(site)
@@ -77,6 +80,10 @@ def settings(context: Context) -> dict[str, object]:
 def forget_sites(context: Context) -> tuple[str, ...]:
     """Remove the folder's state: its term would hold up the first ones of later sites."""
     return ("rm", "-f", "--", *(f"{mounted(context.layer.name)}/.mirror.{each}" for each in ("json", "lock")))
+
+
+def _folder(context: Context) -> SharedFolderTerms:
+    return context.bound(SharedFolderTerms)[0].offer.terms
 
 
 def _of(unit: str, path: str, content: str) -> File:

@@ -49,8 +49,8 @@ def upkeep(unit: str) -> None:
     require_comparison()
     if REINDEX_DUE.exists():
         reindex()
-    if has_brick() and scrubbing.is_due():
-        scrubbing.request(scrubbing.ROUTINE)
+    if has_brick() and (cause := scrubbing.next_cause()):
+        scrubbing.request(cause)
     # Without room every create fails, and the brick would be walked again and again.
     if handles.DUE.exists() and has_brick() and has_room():
         scrubbing.restore_handles()

@@ -17,8 +17,8 @@ from holdfast.host import files, peers
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import retried
 
-from .entries import Entry, locate, read_entry, unless_gone, walk
-from .facts import HELD_BACK, INTERNAL, STATE, facts
+from .entries import Entry, last_served_at, locate, read_entry, unless_gone, walk
+from .facts import HELD_BACK, STATE, facts
 from .handles import gfid_of
 from .healing import INDEX, MARK_PREFIX, Pending, mark_of
 from .preserving import preserve
@@ -28,8 +28,6 @@ from .witness import Request, Witness, ask
 
 # Missing during an update from 1.0.0, until another server can answer; or removed by an operator.
 REQUIRED = STATE / "comparison-required"
-# The brick process rewrites it twice a minute.
-HEALTH_CHECK = f"{INTERNAL}/health_check"
 CLOCK_TOLERANCE_S = 24 * 3600
 # After the first, systemd starts the unit again. For the second, servers that boot together wait for the last one.
 TIMEOUT_S, GRACE_S, RETRY_S = 30.0, 10.0, 1.0
@@ -115,14 +113,7 @@ def _fetch_changes(brick: Path, host: str) -> tuple[Witness, dict[str, Entry]]:
             if entry != own or entry.children is not None:
                 entries[entry.gfid] = entry
 
-    return ask(host, Request(facts().own, _last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
-
-
-def _last_served_at(brick: Path) -> float:
-    with suppress(FileNotFoundError):
-        if (served_at := (brick / HEALTH_CHECK).stat().st_mtime) <= time.time():
-            return served_at
-    return 0.0
+    return ask(host, Request(facts().own, last_served_at(brick) - CLOCK_TOLERANCE_S), collect), entries
 
 
 def _replaced_paths(brick: Path, stale: Collection[Stale]) -> list[Path]:

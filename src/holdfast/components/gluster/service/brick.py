@@ -2,6 +2,7 @@
 
 gluster-brick admit          before this server's brick starts: compare it with the others
 gluster-brick witness        answer a server, at standard input, that compares its brick with this one
+gluster-brick current        succeed if this server's brick lacks nothing, and so may be read instead of the mount
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
 
@@ -12,6 +13,7 @@ import sys
 from holdfast.host.errors import Failed
 
 from .admission import admit
+from .currency import require_current
 from .rebuilding import rebuild
 from .witness import serve
 
@@ -24,6 +26,8 @@ def main(*arguments: str) -> None:
                 admit()
             case ("witness",):
                 serve()
+            case ("current",):
+                require_current()
             case ("rebuild", unit):
                 rebuild(unit)
             case _:

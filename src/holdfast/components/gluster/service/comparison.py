@@ -7,12 +7,13 @@ import errno
 import hashlib
 import os
 import stat
+import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 
@@ -31,6 +32,11 @@ LACKS_CONTENTS = Pending(data=1).pack()
 PAUSE_S = 1.5
 # A small file costs round trips, not work: so many are read at once, of so many at a time.
 READERS, BATCH = 8, 256
+# A scrub of all files has fewer readers, and each rests so many times as long as a file has taken. So it slows down
+# when customers keep the servers busy.
+THROTTLED_READERS, REST_FACTOR = 2, 1.0
+# So many differences are held in memory, and healed before the comparison goes on.
+MAX_DIFFERENCES = 10_000
 # How often a file is healed in vain, and how often it may have changed again, before it is given up.
 ATTEMPTS, CHANGES = 3, 5
 # No file is given up sooner: a heal does nothing while a brick restarts, or self-heal has locked the file.
@@ -72,8 +78,20 @@ class Mounts:
     folder: Path
 
 
-def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
-    """Compare everything and heal what differs; return the paths that were healed, and those that still differ.
+def scrub(mounts: Mounts, paths: Iterable[Path] | None = None) -> tuple[list[str], list[str]]:
+    """Compare and heal these paths, or everything at a throttled pace. Returns and raises as `settle`."""
+    is_full = paths is None
+    found = _compare(mounts, children(mounts, Path()) if paths is None else paths, descend=is_full, throttle=is_full)
+    healed, failed = set[str](), set[str]()
+    while batch := dict(islice(found, MAX_DIFFERENCES)):
+        batch_healed, batch_failed = settle(mounts, batch)
+        healed |= batch_healed
+        failed |= batch_failed
+    return sorted(healed), sorted(failed)
+
+
+def settle(mounts: Mounts, found: dict[Path, Versions]) -> tuple[set[str], set[str]]:
+    """Heal differences; return the paths that were healed, and those that still differ.
 
     What the engine knew of already, such as the files that a server has missed, does not count as healed. A file that
     is being written differs too, so only one that differs in the same way twice is healed. Raises OSError when a
@@ -82,7 +100,6 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
     attempts, changes = Counter[Path](), Counter[Path]()
     unknown, failed = set[Path](), set[Path]()
     preserved = dict[Path, Versions]()
-    found = differences(mounts, children(mounts, Path()))
     # No timeout of its own: each file is given up after `ATTEMPTS` or `CHANGES`.
     pauses = islice(polls(FOREVER, PAUSE_S), 1, None)
     while found:
@@ -102,7 +119,7 @@ def scrub(mounts: Mounts) -> tuple[list[str], list[str]]:
             if path in failed or changes[path] > CHANGES:
                 del found[path]
         repair(mounts, due, preserved)
-    return sorted(map(str, unknown - failed)), sorted(map(str, failed))
+    return set(map(str, unknown - failed)), set(map(str, failed))
 
 
 def repair(mounts: Mounts, due: Mapping[Path, Versions], preserved: dict[Path, Versions]) -> None:
@@ -198,24 +215,42 @@ def heal(mounts: Mounts, path: Path) -> None:
 
 def differences(mounts: Mounts, paths: Iterable[Path], descend: bool = True) -> dict[Path, Versions]:
     """Return what differs among these paths, and with ``descend`` below them."""
-    found, left = dict[Path, Versions](), list(paths)
-    look = partial(_versions, mounts, lru_cache(maxsize=64)(_names))
-    with ThreadPoolExecutor(READERS) as pool:
+    return dict(_compare(mounts, paths, descend, throttle=False))
+
+
+def _compare(mounts: Mounts, paths: Iterable[Path], descend: bool, throttle: bool) -> Iterator[tuple[Path, Versions]]:
+    """Yield what differs. Depth first, and a directory is listed only in its turn: so few names are in memory."""
+    listed = lru_cache(maxsize=64)(_names)
+
+    def look(path: Path) -> Versions:
+        begun = time.monotonic()
+        versions = _versions(mounts, listed, path)
+        if throttle:
+            time.sleep((time.monotonic() - begun) * REST_FACTOR)
+        return versions
+
+    left = [iter(paths)]
+    with ThreadPoolExecutor(THROTTLED_READERS if throttle else READERS) as pool:
         while left:
-            batch, left = left[-BATCH:], left[:-BATCH]
+            batch = list(islice(left[-1], BATCH))
+            if not batch:
+                left.pop()
             for path, versions in zip(batch, pool.map(look, batch), strict=True):
                 distinct = set(versions.values())
                 if descend and all(version.kind == "directory" for version in distinct):
-                    left += children(mounts, path)
+                    left.append(children(mounts, path))
                 if len(distinct) > 1 or distinct.pop().kind == "unreadable":
-                    found[path] = versions
-    return found
+                    yield path, versions
 
 
-def children(mounts: Mounts, folder: Path) -> list[Path]:
-    """Return what any brick has in a directory, but for the engine's own."""
-    names = {name for top in mounts.bricks.values() for name in _names(top / folder)}
-    return [folder / name for name in sorted(names) if folder.parts or not name.startswith(INTERNAL)]
+def children(mounts: Mounts, folder: Path, only_uneven: bool = False) -> Iterator[Path]:
+    """Yield what any brick has in a directory, but for the engine's own. ``only_uneven``: and some brick lacks."""
+    holders = Counter(name for top in mounts.bricks.values() for name in _names(top / folder))
+    for name in sorted(holders):
+        if (folder.parts or not name.startswith(INTERNAL)) and not (
+            only_uneven and holders[name] == len(mounts.bricks)
+        ):
+            yield folder / name
 
 
 def _names(folder: Path) -> frozenset[str]:

@@ -4,10 +4,11 @@ import errno
 import os
 import stat
 import struct
+import time
 import uuid
 import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,6 +20,8 @@ ROOT_GFID = str(uuid.UUID(int=1))
 # `posix_mdata_disk_t`. It begins with the time of the last change, which the client sends to all bricks.
 TIMES, CHANGE_TIME = "trusted.glusterfs.mdata", struct.Struct(">9xQQ")
 PENDING_NAMES = f"{INTERNAL}/indices/entry-changes"
+# The brick process rewrites it twice a minute.
+HEALTH_CHECK = f"{INTERNAL}/health_check"
 # No path within PATH_MAX is deeper.
 MAX_DEPTH = 2048
 
@@ -85,6 +88,14 @@ def walk(brick: Path) -> Iterator[tuple[str, float]]:
                 yield child.path, child.stat(follow_symlinks=False).st_ctime
                 if child.is_dir(follow_symlinks=False):
                     folders.append(Path(child))
+
+
+def last_served_at(brick: Path) -> float:
+    """Return when a brick was last in service (Unix time); 0 if that is unknown."""
+    with suppress(FileNotFoundError):
+        if (served_at := (brick / HEALTH_CHECK).stat().st_mtime) <= time.time():
+            return served_at
+    return 0.0
 
 
 def locate(brick: Path, gfid: str) -> Path:

@@ -2,11 +2,13 @@
 
 import errno
 import re
+import stat
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
+from itertools import chain
 from pathlib import Path
 
 from holdfast.host import commands, files, records
@@ -14,6 +16,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import holds_within
 
 from . import comparison, handles
+from .entries import last_served_at, unless_gone, walk
 from .facts import PEERS_TIMEOUT_S, POLL_S, STATE, facts
 from .healing import is_paused
 from .volume import brick_hosts, reached
@@ -21,7 +24,11 @@ from .volume import brick_hosts, reached
 UNIT = "holdfast-files-scrub.service"
 # There from when a scrub is due until one has ended; it says why.
 DUE, REPORT = STATE / "scrub-due", STATE / "scrub.json"
-UNCLEAN, ROUTINE, FIRST = "unclean stop", "routine", "first"
+# From when on files may be torn, while a scrub after an unclean stop is due; and the files that still differ.
+TORN_SINCE, DIFFERING = STATE / "scrub-since.json", STATE / "scrub-differing.json"
+UNCLEAN, ROUTINE, FIRST, RETRY = "unclean stop", "routine", "first", "retry"
+# What has changed so long before an unclean stop may be torn. The kernel writes everything within 35 s.
+TORN_WITHIN_S = 600.0
 EVERY_S, RETRY_S = 7 * 24 * 3600, 3600
 NAMED = 20
 TRANSLATOR = re.compile(r"^volume (\S+)\n\s+type (\S+)\n.*?^end-volume\n", re.MULTILINE | re.DOTALL)
@@ -33,13 +40,21 @@ COMMAND_TIMEOUT_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ."""
+    """The last scrub: when it ended (Unix time), why it ran, how many files were healed and how many still differ.
+
+    ``full_at``: when the last scrub of all files ended. Earlier versions made no others, and wrote None.
+    """
 
     ended_at: float
     cause: str
     healed: int
     differing: int
     example: str
+    full_at: float | None = None
+
+    def last_full_at(self) -> float:
+        """Return when the last scrub of all files ended (Unix time); 0 for never."""
+        return self.ended_at if self.full_at is None else self.full_at
 
 
 def last_report() -> Report | None:
@@ -50,17 +65,56 @@ def last_report() -> Report | None:
 def request(cause: str) -> None:
     """Note that a scrub is due, and start it. A single brick has nothing to be compared with."""
     if len(facts().servers) > 1:
+        if cause == UNCLEAN and due_cause() != UNCLEAN:
+            records.write(TORN_SINCE, last_served_at(Path(facts().copy)) - TORN_WITHIN_S)
         if cause == UNCLEAN or not DUE.exists():
             files.replace(DUE, cause)
         commands.systemctl("start", "--no-block", UNIT, timeout_s=COMMAND_TIMEOUT_S)
 
 
-def is_due() -> bool:
-    """Tell whether this server should scrub now. A scrub reads all bricks, so only one does the weekly one."""
+def due_cause() -> str:
+    """Return why a scrub was requested that has not ended yet; "" if there is none."""
+    with suppress(FileNotFoundError):
+        return DUE.read_text()
+    return ""
+
+
+def next_cause() -> str:
+    """Return why this server should scrub now, or "". A scrub reads all bricks, so only one does the weekly one."""
     known, report = facts(), last_report()
-    age_s = time.time() - (report.ended_at if report else 0)
-    retry = bool(report and report.differing) and age_s > RETRY_S
-    return DUE.exists() or retry or (known.own == min(known.servers) and age_s > EVERY_S)
+    if DUE.exists():
+        return due_cause()
+    if known.own == min(known.servers) and time.time() - (report.last_full_at() if report else 0) > EVERY_S:
+        return ROUTINE
+    return RETRY if report and report.differing and time.time() - report.ended_at > RETRY_S else ""
+
+
+def suspects(mounts: comparison.Mounts, cause: str) -> Iterator[Path] | None:
+    """Return the paths that a scrub for this cause must compare; None for all. Raises OSError.
+
+    After an unclean stop these are what has changed lately on this brick. What it has lost altogether was found
+    before it started (`admission`), and other servers that stopped uncleanly look at their own changes.
+    """
+    report = last_report()
+    if cause not in (UNCLEAN, RETRY) or (report and report.differing and not DIFFERING.exists()):
+        return None
+    differing = map(Path, records.read_or(list[str], DIFFERING, []))
+    if cause == RETRY:
+        return differing
+    return chain(differing, _changed_since(mounts, records.read_or(float, TORN_SINCE, 0.0)))
+
+
+def _changed_since(mounts: comparison.Mounts, since: float) -> Iterator[Path]:
+    """Yield the entries with a later ctime on this brick, and the names in such directories that some brick lacks."""
+    own = mounts.bricks[mounts.own]
+    for name, changed_at in walk(own):
+        if changed_at >= since:
+            path = Path(name).relative_to(own)
+            if path.parts:
+                yield path
+            with unless_gone():
+                if stat.S_ISDIR((own / path).lstat().st_mode):
+                    yield from comparison.children(mounts, path, only_uneven=True)
 
 
 def progress() -> dict[str, object]:
@@ -89,9 +143,11 @@ def scrub() -> None:
     if not holds_within(_all_are_there, PEERS_TIMEOUT_S, POLL_S):
         print("the scrub is postponed: not all bricks are in reach")
         return
+    cause = due_cause() or ROUTINE
     try:
         with _mounted() as mounts:
-            healed, differing = comparison.scrub(mounts)
+            paths = suspects(mounts, cause)
+            healed, differing = comparison.scrub(mounts, paths)
         # This server's brick is read without the engine, so the comparison does not notice when it is not served.
         if differing and not _all_are_there():
             raise OSError(errno.ENOTCONN, "a brick is out of reach")
@@ -100,15 +156,25 @@ def scrub() -> None:
             raise
         print("the scrub is postponed: a brick went out of reach")
         return
-    for word, paths in {"healed": healed, "still differs": differing}.items():
-        for path in paths[:NAMED]:
+    for word, named in {"healed": healed, "still differs": differing}.items():
+        for path in named[:NAMED]:
             print(f"{word}: {path!a}")
-    print(f"the bricks were compared: {len(healed)} files were healed, {len(differing)} still differ")
+    what = "the bricks" if paths is None else "the suspect files"
+    print(f"{what} were compared: {len(healed)} files were healed, {len(differing)} still differ")
+    finish(cause, len(healed), differing, is_full=paths is None)
+
+
+def finish(cause: str, healed: int, differing: list[str], is_full: bool) -> None:
+    """Write the report of a scrub. One after an unclean stop that was requested meanwhile stays due."""
+    now, previous = time.time(), last_report()
+    full_at = now if is_full else previous.last_full_at() if previous else 0.0
+    example = ascii(differing[0]) if differing else ""
+    records.write(DIFFERING, differing)
     # The first one meets new bricks that are still being filled, which says nothing of the disks.
-    cause = FIRST if not REPORT.exists() else DUE.read_text() if DUE.exists() else ROUTINE
-    report = Report(time.time(), cause, len(healed), len(differing), ascii(differing[0]) if differing else "")
-    records.write(REPORT, report)
-    files.remove(DUE)
+    records.write(REPORT, Report(now, cause if previous else FIRST, healed, len(differing), example, full_at))
+    if cause == UNCLEAN or due_cause() != UNCLEAN:
+        files.remove(DUE)
+        files.remove(TORN_SINCE)
 
 
 def _all_are_there() -> bool:

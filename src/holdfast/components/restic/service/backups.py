@@ -14,7 +14,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_due
 
-from . import receipts
+from . import local_copy, receipts
 from .progress import ROOT
 from .repository import (
     INCOMPLETE,
@@ -30,7 +30,7 @@ from .repository import (
     run,
     snapshots,
 )
-from .settings import Application, Repository, in_folder, settings
+from .settings import Application, LocalCopy, Repository, in_folder, settings
 
 UNIT = "restic-upkeep.service"
 STOP_TIMEOUT_S = 600.0
@@ -87,25 +87,56 @@ def back_up_one(own: Application, host: str, repository: Repository, wait: str, 
     tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
     # The scan only serves a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tagged)
-    backup = partial(run, repository, wait, "backup", "--json", "--quiet", *options, *folders, by=without_links(own))
-    # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
+    arguments = (wait, "backup", "--json", "--quiet", *options, *folders)
     last_id = parent_file(repository, tags[0], host)
+    # Once a day it goes through the mount all the same, and so depends on no single disk.
+    if own.shared and not local_copy.is_mount_due(last_id) and (copy := current_copy(own)):
+        # Inodes and times differ from those in the mount, so these snapshots have parents of their own.
+        begun, last_local_id = time.time(), parent_file(repository, tags[0], f"{host} local")
+        wrapper = local_copy.reading_from(copy, without_links(own))
+        result, snapshot_id = make_snapshot(repository, arguments, wrapper, last_local_id)
+        # One that is not sound gets no receipt, and so is no backup.
+        if not snapshot_id or local_copy.is_sound(copy, repository, snapshot_id, begun):
+            sign(repository, wait, tags[0], result, snapshot_id)
+            return
+    sign(repository, wait, tags[0], *make_snapshot(repository, arguments, without_links(own), last_id))
+
+
+def current_copy(own: Application) -> LocalCopy | None:
+    """Return this host's copy of an application's shared folders, if it may be read in their place now."""
+    copy = settings().local_copy if own.shared else None
+    return copy if copy and local_copy.is_current(copy) else None
+
+
+def make_snapshot(
+    repository: Repository, arguments: Sequence[str], wrapper: tuple[str, ...], last_id: Path
+) -> tuple[commands.Result, str]:
+    """Run a backup; return its result, and its snapshot or "". ``last_id`` names its parent. Raises Failed."""
+    backup = partial(run, repository, *arguments, by=wrapper)
+    # restic copies unchanged files from a parent snapshot, and by itself might choose a forged one.
     parent = records.read_or(str, last_id, "")
     # It looks a prefix up in the repository, but takes a whole id from its cache.
     result = backup(f"--parent={parent[:-1]}" if parent else "--force")
     if parent and not result.stdout and parent[:8] in result.stderr:
         # The repository has lost that snapshot.
         result = backup("--force")
+    # restic also saves a snapshot of which it could not read all files.
+    if result.exit_code not in (0, INCOMPLETE):
+        return result, ""
+    snapshot_id = json.loads(result.stdout.splitlines()[-1])["snapshot_id"]
+    records.write(last_id, snapshot_id)
+    return result, snapshot_id
+
+
+def sign(repository: Repository, wait: str, name: str, result: commands.Result, snapshot_id: str) -> None:
+    """Give the snapshot of an application its receipt, if there is one. Raises Failed unless it is complete."""
     is_complete = False
     try:
         checked(repository, result)
         is_complete = True
     finally:
-        # restic also saves a snapshot of which it could not read all files.
-        if result.exit_code in (0, INCOMPLETE):
-            snapshot_id = json.loads(result.stdout.splitlines()[-1])["snapshot_id"]
-            records.write(last_id, snapshot_id)
-            add_receipt(repository, wait, receipts.sign(tags[0], snapshot_id, is_complete=is_complete))
+        if snapshot_id:
+            add_receipt(repository, wait, receipts.sign(name, snapshot_id, is_complete=is_complete))
 
 
 def add_receipt(repository: Repository, wait: str, tags: Mapping[str, str]) -> None:
@@ -131,7 +162,9 @@ def oversized(own: Application) -> str:
     with suppress(Failed):
         if there := [each for each in own.folders if Path(each).is_dir()]:
             find = ("find", *there, "-type", "f", "-size", f"+{disk_bytes(there)}c", "-print0", "-quit")
-            return commands.run((*without_links(own), *find), DATA_TIMEOUT_S).stdout.removesuffix("\0")
+            copy = current_copy(own)
+            wrapper = local_copy.reading_from(copy, without_links(own)) if copy else without_links(own)
+            return commands.run((*wrapper, *find), DATA_TIMEOUT_S).stdout.removesuffix("\0")
     return ""
 
 

@@ -54,6 +54,15 @@ class Application:
 
 
 @dataclass(frozen=True, slots=True)
+class LocalCopy:
+    """A directory on this host's disk with the files that are ``mounted``: all of them if ``is_current`` succeeds."""
+
+    path: str
+    mounted: str
+    is_current: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Settings:
     """``days``: the retention. ``places``: for files. ``stores``: for databases, on hosts that may open them."""
 
@@ -62,6 +71,7 @@ class Settings:
     places: tuple[Repository, ...]
     applications: dict[str, Application]
     stores: tuple[Repository, ...] = ()
+    local_copy: LocalCopy | None = None
 
 
 def in_folder(own: tuple[Repository, ...], folder: str) -> tuple[Repository, ...]:

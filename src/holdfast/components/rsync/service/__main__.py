@@ -19,7 +19,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
 from holdfast.model.site_state import Report, SiteView, Term
 
-from .copying import GROUP, TICK_S, Settings, SuspectSourceError, copy
+from .copying import GROUP, TICK_S, History, Settings, SuspectSourceError, copy
 from .steps import State, Step, latest_generation, next_step, origin_of
 
 # At the top of the shared folder, where only root writes.
@@ -50,8 +50,18 @@ def set_mode(mode: int) -> None:
         print("the folder is open" if mode == OPEN else "the folder is closed")
 
 
-def take(step: Step, sources: Mapping[str, Report], settings: Settings, state: State, term: Term) -> State:
-    """Take a step, and return the state after it. Raises Failed, OSError."""
+def take(
+    step: Step,
+    sources: Mapping[str, Report],
+    settings: Settings,
+    state: State,
+    term: Term,
+    passes: dict[str, History],
+) -> State:
+    """Take a step, and return the state after it. ``passes``: as for `copy`. Raises Failed, OSError."""
+    # Above all the last pass of a switch looks at every file.
+    if step is not Step.COPY or not state.follows:
+        passes.clear()
 
     def same_term() -> None:
         if look(settings)[1].term != term:
@@ -71,7 +81,7 @@ def take(step: Step, sources: Mapping[str, Report], settings: Settings, state: S
                 raise SuspectSourceError("the other site has another folder, perhaps an empty one")
             if generation < state.generation:
                 raise SuspectSourceError("the other site's folder has gone back in time")
-            copy(settings, host, same_term, lost_term, may_empty=state.is_new())
+            copy(settings, host, same_term, passes, lost_term, may_empty=state.is_new())
         except SuspectSourceError as error:
             raise Failed(
                 f"{error}: these files stay as they are. "
@@ -104,11 +114,11 @@ def due(settings: Settings, copied_s: float) -> tuple[Step, Mapping[str, Report]
 
 def work(settings: Settings) -> None:
     """Take one step after the other, until one fails. Raises Failed, OSError."""
-    copied_s = -PAUSE_S
+    copied_s, passes = -PAUSE_S, dict[str, History]()
     while True:
         step, sources, state, term = wait_until("a step", partial(due, settings, copied_s), FOREVER, TICK_S)
         try:
-            state = take(step, sources, settings, state, term)
+            state = take(step, sources, settings, state, term, passes)
         except (Failed, OSError):
             save(replace(state, follows=False))
             raise

@@ -4,16 +4,19 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 from subprocess import TimeoutExpired
+from tempfile import NamedTemporaryFile, TemporaryFile
 
 from holdfast.host import commands, disks, quarantine
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER
+
+from .changes import OUT_FORMAT, Changes, file_list, include_rules, parse_changes
 
 # nogroup. It may pass through a closed folder, and no application is in it.
 GROUP = 65534
@@ -28,9 +31,16 @@ VANISHED, DELETIONS_SKIPPED = 24, 25
 SOME_FILES = (11, 23, DELETIONS_SKIPPED)
 LIST_TIMEOUT_S = 60.0
 TICK_S = 0.5
+EVERYTHING = ("--recursive", "--delete-delay")
+# A folder whose full pass takes less has no quick ones. Any other has a full one so often, as a safety net.
+SLOW_PASS_S, FULL_EVERY_S = 2.0, 6 * 3600.0
 
 
-class IncompleteError(Failed):
+class RsyncError(Failed):
+    """A run of rsync has failed."""
+
+
+class IncompleteError(RsyncError):
     """Some files of one application were not copied."""
 
 
@@ -40,7 +50,10 @@ class SuspectSourceError(Failed):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``owners``: shared folder → number of its user. ``far``: other site's host → address. ``run``: for reports."""
+    """``owners``: shared folder → number of its user. ``far``: other site's host → address. ``run``: for reports.
+
+    ``local_copy``: a directory on this host's disk with the same files as ``root``.
+    """
 
     site: str
     layer: str
@@ -50,51 +63,158 @@ class Settings:
     far: Mapping[str, str]
     port: int
     tls: str
+    local_copy: str
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """When a folder's last full pass ended (`time.monotonic`), how long it took, and what the last pass updated."""
+
+    full_at: float
+    full_s: float
+    updated: frozenset[bytes]
+
+    def allows_quick_pass(self) -> bool:
+        """Tell whether the next pass may be limited to what differs between the local copies of both sites."""
+        return self.full_s >= SLOW_PASS_S and time.monotonic() - self.full_at < FULL_EVERY_S
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """How a run of rsync ended. ``changes``: None if there were too many to remember."""
+
+    exit_code: int
+    changes: Changes | None
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer:
+    """One folder on its way here. ``command``: rsync with the options of every run; ``backup``: of those that write.
+
+    ``source`` and ``target`` are the mounted folders, ``local_source`` and ``local_target`` their copies on disks.
+    """
+
+    name: str
+    command: tuple[str, ...]
+    backup: tuple[str, ...]
+    source: str
+    target: str
+    local_source: str
+    local_target: str
+    environment: Mapping[str, str]
+    meanwhile: Callable[[], object]
+    may_empty: bool
+
+    def write(self, *options: str, tolerated: Collection[int] = ()) -> Outcome:
+        """Run rsync between the mounted folders. Returns and raises as `_run`."""
+        # To the nanosecond: a file may change twice in one second and keep its size.
+        argv = (*self.command, *self.backup, "--modify-window=-1", *options, self.source, self.target)
+        return _run(argv, self.environment, self.meanwhile, tolerated)
+
+    def refuse_empty_source(self) -> None:
+        """Raise SuspectSourceError if deleting what the source lacks would empty the folder."""
+        if not self.may_empty and _has_many_files(self.name) and _is_empty(self.source, self.environment):
+            raise SuspectSourceError(f"the other site's folder {self.name} is empty")
 
 
 def copy(
-    settings: Settings, source: str, meanwhile: Callable[[], object], lost_term: int = 0, may_empty: bool = False
+    settings: Settings,
+    source: str,
+    meanwhile: Callable[[], object],
+    passes: dict[str, History],
+    lost_term: int = 0,
+    may_empty: bool = False,
 ) -> None:
     """Make every folder equal to that on a host of the other site. Raises Failed, OSError.
 
-    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising. ``lost_term``: that in which this site was
-    given up, if it may have files that the other one never got. Those are kept until somebody deletes them.
-    ``may_empty``: even a source without any file is copied; otherwise that raises SuspectSourceError.
+    ``meanwhile`` is called every `TICK_S`, and ends the copy by raising. ``passes``: by folder, kept up to date; one
+    that is not in it gets a full pass. ``lost_term``: that in which this site was given up, if it may have files that
+    the other one never got. Those are kept until somebody deletes them. ``may_empty``: even a source without any
+    file is copied; otherwise that raises SuspectSourceError.
     """
     way = (
         f"socat - OPENSSL:{settings.far[source]}:{settings.port},connect-timeout=3,commonname={source},{settings.tls}"
     )
-    environment = os.environ | {"RSYNC_CONNECT_PROG": way}
     _prune_replaced(meanwhile)
     # A second attempt must not overwrite what the first one has put aside.
     aside = REPLACED / (f"{LOST}{lost_term}/{time.time():.0f}" if lost_term else _hour(time.time()))
     incomplete = list[Failed]()
     for name, owner in settings.owners.items():
-        argv = (
-            *("rsync", "--recursive", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
-            # To the nanosecond: a file may change twice in one second and keep its size.
-            "--modify-window=-1",
+        command = (
+            *("rsync", "--links", "--perms", "--times", "--fsync", "--timeout=60"),
             # A larger file is sparse, and its holes would travel as zeros. (--sparse spares only the disk, and
             # writes every file by the kilobyte: too slow for a shared folder.)
             f"--max-size={shutil.disk_usage('.').total}",
             # Root reads the key, but writes nothing among an application's links.
             f"--copy-as={owner}:{GROUP}",
-            *("--delete-delay", "--backup", f"--backup-dir={settings.root}/{_own_folder(aside / name, owner)}"),
-            *(f"rsync://{source}/{name}/", f"{settings.root}/{name}/"),
+        )
+        transfer = Transfer(
+            name=name,
+            command=command,
+            backup=("--backup", f"--backup-dir={settings.root}/{_own_folder(aside / name, owner)}"),
+            source=f"rsync://{source}/{name}/",
+            target=f"{settings.root}/{name}/",
+            local_source=f"rsync://{source}/+{name}/",
+            local_target=f"{settings.local_copy}/{name}/",
+            environment=os.environ | {"RSYNC_CONNECT_PROG": way},
+            meanwhile=meanwhile,
+            may_empty=may_empty,
         )
         try:
-            # Most passes delete nothing, and so need not ask whether the source is empty.
-            with suppress(IncompleteError):
-                if _run((*argv, "--max-delete=0"), environment, meanwhile) == 0:
-                    continue
-            if not may_empty and _has_many_files(name) and _is_empty(f"rsync://{source}/{name}/", environment):
-                raise SuspectSourceError(f"the other site's folder {name} is empty")
-            _run(argv, environment, meanwhile)
+            if history := copy_folder(transfer, passes.pop(name, None)):
+                passes[name] = history
         except (IncompleteError, SuspectSourceError) as error:
             # An application that spoils its own copy spoils no other one.
             incomplete.append(error)
     if incomplete:
         raise incomplete[0]
+
+
+def copy_folder(transfer: Transfer, history: History | None) -> History | None:
+    """Make a quick pass, or else a full one. Returns None if the next must be full. Raises Failed, OSError."""
+    if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
+        with suppress(IncompleteError):
+            # Again what the last pass has updated: the search misses a change within two seconds of another.
+            copied = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
+            return replace(history, updated=copied.updated) if copied else None
+    begun = time.monotonic()
+    updated = _copy_all(transfer)
+    return None if updated is None else History(time.monotonic(), time.monotonic() - begun, updated)
+
+
+def _copy_all(transfer: Transfer) -> frozenset[bytes] | None:
+    """Look at every file through the mounts; return what that has updated, None if it is too much."""
+    # Most passes delete nothing, and so need not ask whether the source is empty.
+    runs = [transfer.write(*EVERYTHING, "--max-delete=0", tolerated=SOME_FILES)]
+    if runs[0].exit_code:
+        transfer.refuse_empty_source()
+        runs.append(transfer.write(*EVERYTHING))
+    known = [run.changes.updated for run in runs if run.changes]
+    return frozenset[bytes]().union(*known) if len(known) == len(runs) else None
+
+
+def _find_changes(transfer: Transfer) -> Changes | None:
+    """Compare the local copies of both sites; None if one cannot be used, or too much differs."""
+    # The times on a disk are those at which it was written, not exactly those in the mounted folder.
+    options = ("--dry-run", *EVERYTHING, "--modify-window=1", "--omit-dir-times", "--omit-link-times")
+    argv = (*transfer.command, *options, transfer.local_source, transfer.local_target)
+    try:
+        return _run(argv, transfer.environment, transfer.meanwhile).changes
+    except RsyncError:
+        return None
+
+
+def _copy_only(transfer: Transfer, changes: Changes) -> Changes | None:
+    """Bring these paths up to date through the mounts; return what that has updated, None if it is too much."""
+    with NamedTemporaryFile() as rules, NamedTemporaryFile() as names:
+        for file, content in ((rules, include_rules(changes.deleted)), (names, file_list(changes.updated))):
+            Path(file.name).write_bytes(content)
+        if changes.deleted:
+            transfer.refuse_empty_source()
+            transfer.write(*EVERYTHING, "--from0", f"--include-from={rules.name}", "--exclude=*")
+        if changes.updated:
+            return transfer.write("--from0", f"--files-from={names.name}", "--ignore-missing-args").changes
+    return Changes()
 
 
 def _has_many_files(folder: str) -> bool:
@@ -114,10 +234,21 @@ def _is_empty(url: str, environment: Mapping[str, str]) -> bool:
     return True
 
 
-def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Callable[[], object]) -> int:
-    """Return rsync's exit code: 0, or `VANISHED`, which hides `DELETIONS_SKIPPED`. Raises Failed for any other."""
+def _run(
+    argv: tuple[str, ...],
+    environment: Mapping[str, str],
+    meanwhile: Callable[[], object],
+    tolerated: Collection[int] = (),
+) -> Outcome:
+    """Run rsync. Raises RsyncError unless it ends with 0, as ``tolerated``, or with `VANISHED`.
+
+    That one hides `DELETIONS_SKIPPED`.
+    """
     # The first copy takes as long as the folder is large; rsync's own --timeout ends one that stalls.
-    with commands.started(argv, FOREVER, env=environment, stdout=None, process_group=0) as process:
+    with (
+        TemporaryFile(dir="/var/tmp") as items,
+        commands.started((*argv, OUT_FORMAT), FOREVER, env=environment, stdout=items, process_group=0) as process,
+    ):
         try:
             while process.returncode is None:
                 meanwhile()
@@ -128,11 +259,12 @@ def _run(argv: tuple[str, ...], environment: Mapping[str, str], meanwhile: Calla
             os.killpg(process.pid, signal.SIGTERM)
             process.communicate()
             raise
-    if process.returncode not in (0, VANISHED):
-        raise (IncompleteError if process.returncode in SOME_FILES else Failed)(
-            complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
-        )
-    return process.returncode
+        if process.returncode not in (0, VANISHED, *tolerated):
+            raise (IncompleteError if process.returncode in SOME_FILES else RsyncError)(
+                complaint.decode(errors="replace").partition("\n")[0] or f"rsync ended with {process.returncode}"
+            )
+        items.seek(0)
+        return Outcome(process.returncode, parse_changes(items))
 
 
 def _own_folder(folder: Path, owner: int) -> Path:

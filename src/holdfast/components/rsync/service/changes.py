@@ -1,0 +1,45 @@
+"""What a run of rsync has changed, or would change, and how another run is limited to that. Pure."""
+
+import re
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+OUT_FORMAT = "--out-format=item %i %n"
+ITEM = re.compile(rb"item (.{11}) (.+?)/?\n")
+ESCAPE = re.compile(rb"\\#([0-3][0-7]{2})")
+# rsync compares each name with every listed one. With more than these, a full pass is no slower.
+MAX_PATHS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """Paths in a folder: those that are new or differ, and those that the source lacks."""
+
+    updated: frozenset[bytes] = frozenset()
+    deleted: frozenset[bytes] = frozenset()
+
+
+def parse_changes(lines: Iterable[bytes]) -> Changes | None:
+    """Return the changes that rsync has printed in `OUT_FORMAT`; None for more than `MAX_PATHS`."""
+    updated, deleted = set[bytes](), set[bytes]()
+    for item in filter(None, map(ITEM.fullmatch, lines)):
+        path = ESCAPE.sub(lambda escape: bytes([int(escape[1], 8)]), item[2])
+        (deleted if item[1].startswith(b"*deleting") else updated).add(path)
+        if len(updated) + len(deleted) > MAX_PATHS:
+            return None
+    return Changes(frozenset(updated), frozenset(deleted))
+
+
+def file_list(paths: Collection[bytes]) -> bytes:
+    """Return the input of ``--files-from`` with ``--from0``. The slash keeps a name from being read as a comment."""
+    return b"".join(b"/" + path + b"\0" for path in sorted(paths))
+
+
+def include_rules(paths: Collection[bytes]) -> bytes:
+    """Return the input of ``--include-from`` with ``--from0`` that matches these paths and their directories."""
+    split = [path.split(b"/") for path in paths]
+    reached = {b"/".join(names[: depth + 1]) for names in split for depth in range(len(names))}
+    # A backslash escapes only in a pattern that has a wildcard.
+    return file_list(
+        [re.sub(rb"[*?[\\]", rb"\\\g<0>", path) if re.search(rb"[*?[]", path) else path for path in reached]
+    )

@@ -1,0 +1,220 @@
+"""Routine work on a shared folder touches what has changed, and misses none of it."""
+
+import json
+import os
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.gluster.service import comparison, scrubbing
+from holdfast.components.gluster.service.comparison import Mounts
+from holdfast.components.gluster.service.currency import is_confirmed
+from holdfast.components.gluster.service.witness import Witness
+from holdfast.components.restic.service import backups, local_copy, settings
+from holdfast.components.rsync.service import changes, copying
+from holdfast.host import commands, records
+from holdfast.model.backup_schedule import DAY_S
+
+SERVING = Witness("b", "a", is_serving=True)
+ODD_NAMES = ("#hash", "new\nline", "star*[", "back\\slash", "both\\*", "\\#012", "- dash", os.fsdecode(b"\xff"))
+
+
+@pytest.mark.parametrize(
+    ("witnesses", "confirmed"),
+    [
+        ([SERVING], True),
+        ([], False),
+        ([replace(SERVING, is_serving=False)], False),
+        ([Witness("", "", is_serving=True)], False),
+        ([SERVING, replace(SERVING, pending_heals=1)], False),
+    ],
+)
+def test_a_brick_is_current_only_if_another_in_service_says_so(witnesses: list[Witness], confirmed: bool) -> None:
+    assert is_confirmed(witnesses) is confirmed
+
+
+@pytest.fixture
+def bricks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounts:
+    for name in ("DUE", "REPORT", "TORN_SINCE", "DIFFERING"):
+        monkeypatch.setattr(scrubbing, name, tmp_path / name)
+    monkeypatch.setattr(comparison, "PAUSE_S", 0)
+    monkeypatch.setattr(comparison, "HEAL_TIMEOUT_S", 0)
+    for brick in "abc":
+        (tmp_path / brick / "app").mkdir(parents=True)
+        for name in ("old", "torn", "lost"):
+            (tmp_path / brick / "app" / name).write_text("whole")
+    return Mounts({brick: tmp_path / brick for brick in "abc"}, tmp_path / "a", "a", tmp_path / "a")
+
+
+def test_after_an_unclean_stop_only_recent_changes_are_compared(bricks: Mounts) -> None:
+    folder = bricks.folder / "app"
+    time.sleep(0.05)
+    records.write(scrubbing.TORN_SINCE, time.time() - 0.02)
+    (folder / "torn").write_text("")
+    # As in an import.
+    os.utime(folder / "torn", (0, 0))
+    (folder / "lost").unlink()
+    assert sorted(map(str, scrubbing.suspects(bricks, scrubbing.UNCLEAN) or ())) == ["app", "app/lost", "app/torn"]
+    (bricks.bricks["b"] / "app/old").write_text("wrong")
+    assert comparison.scrub(bricks, scrubbing.suspects(bricks, scrubbing.UNCLEAN))[1] == ["app/lost", "app/torn"]
+    assert scrubbing.suspects(bricks, scrubbing.ROUTINE) is None
+
+
+def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks: Mounts) -> None:
+    scrubbing.finish(scrubbing.ROUTINE, 0, ["app/old"], is_full=True)
+    full = scrubbing.last_report()
+    records.write(scrubbing.TORN_SINCE, time.time() + 1)
+    for cause in (scrubbing.UNCLEAN, scrubbing.RETRY):
+        assert list(scrubbing.suspects(bricks, cause) or ()) == [Path("app/old")]
+    scrubbing.finish(scrubbing.RETRY, 1, [], is_full=False)
+    partial = scrubbing.last_report()
+    assert full
+    assert partial
+    assert partial.ended_at > partial.last_full_at() == full.ended_at
+
+
+def test_a_full_scrub_rests_and_heals_in_batches(bricks: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
+    rests = list[float]()
+    monkeypatch.setattr(comparison, "MAX_DIFFERENCES", 1)
+    monkeypatch.setattr(time, "sleep", rests.append)
+    assert comparison.scrub(bricks, [Path("app/old")]) == ([], [])
+    assert not rests
+    assert comparison.scrub(bricks) == ([], [])
+    assert len(rests) == 4
+    for name in ("old", "torn"):
+        (bricks.bricks["b"] / "app" / name).write_text("")
+    assert comparison.scrub(bricks)[1] == ["app/old", "app/torn"]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "is_reused"),
+    [
+        ([(1, 2000), (2, 2020)], False),
+        pytest.param([(1, 2000), (1, 2000)], False, id="hard links"),
+        ([(1, 2000), (1, 2020)], True),
+        ([(1, 2020), (1, 2021)], True),
+    ],
+)
+def test_an_inode_that_two_files_had_during_a_backup_is_found(nodes: list[tuple[int, int]], is_reused: bool) -> None:
+    listing = [
+        json.dumps({"type": "file", "path": "/srv/x", "inode": inode, "ctime": f"{year}-01-01T00:00:00.123456789Z"})
+        for inode, year in nodes
+    ]
+    assert local_copy.has_reused_inode(map(str.encode, ["{}", *listing]), "/srv", since=1.3e9) is is_reused
+
+
+@pytest.mark.parametrize(
+    ("is_current", "is_sound", "mount_age_s", "read", "signed"),
+    [
+        ("true", True, 0, ["copy"], "copy"),
+        ("false", True, 0, ["mount"], "mount"),
+        ("true", False, 0, ["copy", "mount"], "mount"),
+        ("true", True, DAY_S, ["mount"], "mount"),
+    ],
+)
+def test_a_backup_reads_the_local_copy_only_while_it_can_be_trusted(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    is_current: str,
+    is_sound: bool,
+    mount_age_s: float,
+    read: list[str],
+    signed: str,
+) -> None:
+    sources, receipts = list[str](), list[str]()
+
+    def make_snapshot(_repository: object, _arguments: object, wrapper: tuple[str, ...], _: Path) -> tuple[None, str]:
+        sources.append("copy" if "/copy" in wrapper else "mount")
+        return None, sources[-1]
+
+    place, parent = settings.Repository("b", ""), tmp_path / "parent"
+    copy = settings.LocalCopy("/copy", str(tmp_path), (is_current,))
+    parent.touch()
+    os.utime(parent, (0, time.time() - mount_age_s))
+    monkeypatch.setattr(backups, "settings", lambda: settings.Settings("a", 7, (place,), {}, local_copy=copy))
+    monkeypatch.setattr(backups, "parent_file", lambda *_: parent)
+    monkeypatch.setattr(backups, "make_snapshot", make_snapshot)
+    monkeypatch.setattr(backups, "sign", lambda *arguments: receipts.append(arguments[-1]))
+    monkeypatch.setattr(local_copy, "is_sound", lambda *_: is_sound)
+    folders = (str(tmp_path),)
+    backups.back_up_one(settings.Application(folders, "app", folders), "a", place, "", ("app",))
+    assert (sources, receipts) == (read, [signed])
+
+
+def contents(folder: Path) -> dict[Path, str | None]:
+    return {path.relative_to(folder): path.read_text() if path.is_file() else None for path in folder.rglob("*")}
+
+
+@pytest.fixture
+def transfer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> copying.Transfer:
+    """Two equal folders. Each is its own local copy."""
+    if not shutil.which("rsync"):
+        pytest.skip("needs rsync")
+    monkeypatch.setattr(copying, "SLOW_PASS_S", 0)
+    source, target = tmp_path / "source", tmp_path / "target"
+    for name in ("same", "becomes-folder", "moved/deep/file", "becomes-file/x", *(f"odd/{x}" for x in ODD_NAMES)):
+        (source / name).parent.mkdir(parents=True, exist_ok=True)
+        (source / name).write_text("1")
+    shutil.copytree(source, target)
+    command, backup = ("rsync", "--links", "--perms", "--times"), ("--backup", f"--backup-dir={tmp_path}/replaced")
+    folders = (f"{source}/", f"{target}/")
+    return copying.Transfer(str(target), command, backup, *folders, *folders, os.environ, lambda: None, False)
+
+
+def test_a_quick_pass_copies_and_deletes_what_has_changed(transfer: copying.Transfer, tmp_path: Path) -> None:
+    source, target = Path(transfer.source), Path(transfer.target)
+    history = copying.copy_folder(transfer, None)
+    (source / "moved").rename(source / "renamed")
+    (source / "becomes-folder").unlink()
+    (source / "becomes-folder").mkdir()
+    shutil.rmtree(source / "becomes-file")
+    (source / "becomes-file").write_text("2")
+    for name in ODD_NAMES:
+        (source / "odd" / name).rename(source / name)
+    after = copying.copy_folder(transfer, history)
+    assert contents(target) == contents(source)
+    assert history
+    assert after
+    assert after.full_at == history.full_at, "it was no full pass"
+    assert (tmp_path / "replaced/moved/deep/file").exists()
+    assert b"same" not in after.updated
+
+
+def test_a_change_right_after_a_copy_is_not_missed(transfer: copying.Transfer) -> None:
+    history = copying.copy_folder(transfer, None)
+    for text, nanoseconds in (("2", 1), ("3", 2)):
+        Path(transfer.source, "same").write_text(text)
+        os.utime(Path(transfer.source, "same"), ns=(0, nanoseconds))
+        history = copying.copy_folder(transfer, history)
+        assert Path(transfer.target, "same").read_text() == text
+
+
+@pytest.mark.parametrize("obstacle", ["refused", "many", "old"])
+def test_a_full_pass_takes_the_place_of_a_quick_one(
+    transfer: copying.Transfer, monkeypatch: pytest.MonkeyPatch, obstacle: str
+) -> None:
+    history = copying.copy_folder(transfer, None)
+    Path(transfer.source, "new").write_text("1")
+    stale = replace(transfer, local_source=transfer.target)
+    if obstacle == "many":
+        monkeypatch.setattr(changes, "MAX_PATHS", 0)
+        stale = replace(transfer, local_source=f"{transfer.target}odd/")
+    elif obstacle == "refused":
+        stale = replace(transfer, local_source=f"{transfer.source}missing/")
+    else:
+        copying.copy_folder(stale, history)
+        assert not Path(transfer.target, "new").exists(), "a quick pass trusts the local copies"
+        monkeypatch.setattr(copying, "FULL_EVERY_S", 0)
+    copying.copy_folder(stale, history)
+    assert Path(transfer.target, "new").exists()
+
+
+def test_a_quick_pass_does_not_follow_a_source_that_was_emptied(transfer: copying.Transfer) -> None:
+    history, before = copying.copy_folder(transfer, None), contents(Path(transfer.target))
+    commands.output(("find", transfer.source, "-type", "f", "-delete"), 10)
+    with pytest.raises(copying.SuspectSourceError):
+        copying.copy_folder(transfer, history)
+    assert contents(Path(transfer.target)) == before
