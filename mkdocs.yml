@@ -106,6 +106,7 @@ nav:
       - Which database: explanation/which-database.md
       - Load balancing: explanation/edge-balancing.md
       - Full and failing disks: explanation/disks.md
+      - How engines are sized: explanation/sizing.md
       - Security: explanation/security.md
       - The drill checker: explanation/checker.md
       - Measurements: measured.md

@@ -77,15 +77,15 @@ def test_a_server_that_hangs_is_told_from_one_that_does_not_run(hanging: Session
 def test_a_reload_that_times_out_fails(hanging: Session, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reload, "TIMEOUT_S", 0.05)
     with pytest.raises(SystemExit, match="the reload failed: no answer"):
-        reload.main(hanging, tmp_path / "parameters")
+        reload.main(hanging, tmp_path / "parameters", {})
 
 
 def test_a_reload_fails_if_it_is_refused_but_not_if_the_server_will_read_its_files_anyway(tmp_path: Path) -> None:
     (path := tmp_path / "parameters").write_text("max_connections = 5\n")
     with pytest.raises(SystemExit, match="ERROR 1231"):
-        reload.main(Scripted({"max_connections": SqlError(1231, "wrong value")}), path)
-    reload.main(Session(str(tmp_path / "nothing")), path)
-    reload.main(Scripted({"FLUSH": Disconnected("shutdown in progress")}), path)
+        reload.main(Scripted({"max_connections": SqlError(1231, "wrong value")}), path, {})
+    reload.main(Session(str(tmp_path / "nothing")), path, {})
+    reload.main(Scripted({"FLUSH": Disconnected("shutdown in progress")}), path, {})
 
 
 # What members tell each other

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from holdfast.components.postgres.service.maintenance import MIB, slot_limit_mb, temp_limit_mb
 from holdfast.components.postgres.service.patroni_api import follows
 from holdfast.components.postgres.service.rebuild import Donor, is_stalled, set_aside, why_beyond_repair, why_not_now
+from holdfast.components.postgres.service.sizing import slot_limit_mb, temp_limit_mb
 from holdfast.components.postgres.service.start import find_written_lsn
 from holdfast.components.postgres.service.wal import Control
 from holdfast.host import disks, quarantine
+from holdfast.host.disks import MIB
 from sqlkit import Keys, facts
 
 GIB = 1024 * MIB
@@ -36,7 +37,9 @@ def test_wal_that_is_kept_already_does_not_lower_the_limit() -> None:
     assert slot_limit_mb(2 * GIB, 5 * GIB) == slot_limit_mb(0, 7 * GIB)
 
 
-@pytest.mark.parametrize(("free_mb", "limit_mb"), [(0, 16), (400, 64), (8192, 2048), (500_000, 5120)])
+@pytest.mark.parametrize(
+    ("free_mb", "limit_mb"), [(0, 16), (400, 64), (8192, 2048), (40_000, 5120), (500_000, 32768)]
+)
 def test_temporary_files_may_take_a_quarter_of_the_free_space(free_mb: int, limit_mb: int) -> None:
     assert temp_limit_mb(free_mb * MIB) == limit_mb
 

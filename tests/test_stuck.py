@@ -11,7 +11,6 @@ import pytest
 from holdfast.components.galera.readings import read_member
 from holdfast.components.galera.service import guard, run, stuck
 from holdfast.components.galera.service.roles import role_of, server_status, should_claim
-from holdfast.components.galera.service.run import binlog_limit
 from holdfast.components.galera.service.state import MemberState, sparse
 from holdfast.components.galera.service.stuck import Act, Signs, is_spare, pausing, remedy
 from holdfast.components.galera.service.survey import long_change
@@ -128,12 +127,6 @@ def test_temporary_files_are_removed_only_when_postgres_has_ended(tmp_path: Path
     pid.unlink()
     remove_temporary_files(tmp_path)
     assert not sorts.exists()
-
-
-def test_the_binlog_is_limited_by_the_disk_unless_the_user_says_otherwise() -> None:
-    assert binlog_limit(10**10, "") == [f"--max-binlog-total-size={10**9}"]
-    assert binlog_limit(10**12, "") == [f"--max-binlog-total-size={2**32}"]
-    assert binlog_limit(10**12, "max_binlog_total_size = 5\n") == []
 
 
 def test_a_leader_of_postgres_steps_down_only_if_others_can_commit_without_it() -> None:

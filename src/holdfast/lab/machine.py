@@ -22,11 +22,15 @@ from holdfast.lab.plan import (
     prefix_length,
 )
 from holdfast.lab.processes import directory
+from holdfast.model.memory_budget import LIMIT_FILE
 
 HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
 
 # What is no overlay in a machine, below /var/lib.
 PLAIN = ("containers", "files")
+
+# Machines share this computer's memory and see all of it. Their engines get the sizes of a server with so much.
+SIZED_AS_MB = 1024
 
 # Runs in a mount namespace of its own, so the machine's mounts end with the machine.
 # Arguments: console log, overlay options, mount point, where `PLAIN` folders are, cgroup or nothing, then the
@@ -170,6 +174,7 @@ def start(plan: LabPlan, machine: MachinePlan) -> None:
         _write(place / "upper/etc/systemd/network/10-host0.network", _network_file(plan, machine))
         nspawn = nspawn_argv(plan.name, machine.name)
     _write(place / "upper/etc/resolv.conf", network.resolv_conf())
+    _write(place / f"upper{LIMIT_FILE}", f"{SIZED_AS_MB}\n")
     command = [*_launcher(plan.name, machine.name, name), *nspawn]
     if systemd_host():
         run([*_unit_argv(plan.name, machine.name), *command])

@@ -36,7 +36,11 @@ class Options(Section):
         return ()
 
     def memory_bytes(self, _host: str) -> int:
-        """Return the memory that these options set aside for data on one of the layer's hosts."""
+        """Return the memory that these options set aside for data on one of the layer's hosts, at least."""
+        return 0
+
+    def memory_percent(self, _host: str) -> int:
+        """Return how much of a host's memory the layer wants; 0 if `memory_bytes` is all that it gets."""
         return 0
 
     def fails_over_early(self, _spec: "Spec", _hosts: tuple[str, ...]) -> bool:

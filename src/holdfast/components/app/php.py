@@ -11,7 +11,7 @@ from holdfast.components.app.environment import AUTHORITY, cache
 from holdfast.components.app.spec import HEALTH, AppOptions, caches, called, home, port_of, state, unit
 from holdfast.components.app.writable import in_code
 from holdfast.components.app.written import PAGE_CACHE
-from holdfast.model import programs
+from holdfast.model import memory_budget, programs
 from holdfast.model.component import Context
 from holdfast.model.folders import shared
 from holdfast.model.logs import SENSITIVE_PATH
@@ -91,6 +91,7 @@ def php_parts(context: Context) -> Iterator[Part]:
     words["preload"] = f"{_folder(layer)}/uploads.php" if shared(context.spec, layer) else ""
     if words["preload"]:
         yield _setting(layer, "uploads.php", render(__package__, "uploads.php.j2"))
+    words["memory"] = f"{memory_budget.PROGRAM} {layer.name}"
     in_package = in_code(layer) if options.package else ()
     start = render(
         __package__, "php.sh.j2", root=root, uploads=uploads, in_package=in_package, translator=translator, **words

@@ -200,6 +200,10 @@ class AppOptions(SiteOptions):
         "the clear, and the host encrypts from there.",
     )
 
+    def memory_percent(self, _host: str) -> int:
+        """Return a quarter. PHP is limited to its share; for other programs it is only kept free."""
+        return 25
+
     def lacks_tls(self, database: str) -> bool:
         """Tell whether it speaks to a layer of kind database without TLS."""
         return not self.database_tls and self.database in ("", database)

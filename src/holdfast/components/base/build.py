@@ -1,7 +1,11 @@
 """What every host gets before any engine."""
 
+import json
+
 from holdfast.model import damaged_data
 from holdfast.model.component import Context
+from holdfast.model.memory_budget import CLAIMS_FILE, PROGRAM
+from holdfast.model.memory_claims import memory_claims
 from holdfast.model.parts import (
     LAB_KEY,
     OWN_NAMES,
@@ -15,7 +19,7 @@ from holdfast.model.parts import (
     systemd_drop_in,
     value,
 )
-from holdfast.model.programs import host_library
+from holdfast.model.programs import host_library, launcher
 from holdfast.model.spec import Host
 from holdfast.model.ssh import Ssh
 from holdfast.model.templates import program, render
@@ -37,6 +41,7 @@ def build(context: Context) -> tuple[Part, ...]:
     return (
         *_updates(),
         *host_library(),
+        *_memory(context),
         *(Package(name) for name in PACKAGES),
         *_names(context.spec.hosts),
         *_clock(context.spec.time_servers),
@@ -45,7 +50,7 @@ def build(context: Context) -> tuple[Part, ...]:
         # No reload: an sshd that systemd's socket has started may not survive one. A restart ends no session.
         File(SSHD_CONFIG, render(__package__, "sshd.conf.j2"), unit="ssh.service", effect=Effect.RESTART),
         *_operators(context.spec.ssh),
-        File(PROBE, render(__package__, "probe.sh.j2"), mode=0o755),
+        File(PROBE, render(__package__, "probe.sh.j2", memory=PROGRAM, claims=CLAIMS_FILE), mode=0o755),
         File(RESERVE, program(__package__, "reserve"), mode=0o755),
         File(damaged_data.PROGRAM, program(__package__, "put_aside"), mode=0o755),
         Step("reserve of the disk", (RESERVE, "settle"), (RESERVE, "check")),
@@ -59,6 +64,12 @@ def _updates() -> tuple[Part, ...]:
         File("/etc/needrestart/conf.d/holdfast.conf", render(__package__, "needrestart.conf.j2"), early=True),
         File("/etc/apt/apt.conf.d/90holdfast", render(__package__, "apt.conf.j2"), early=True),
     )
+
+
+def _memory(context: Context) -> tuple[Part, ...]:
+    """Return the claims on the host's memory. A change restarts nothing: engines read them when they start."""
+    claims = json.dumps(memory_claims(context.spec, context.host.name), indent=2) + "\n"
+    return (File(CLAIMS_FILE, claims, early=True), launcher("memory", "holdfast.host.memory "))
 
 
 def _operators(ssh: Ssh) -> tuple[Part, ...]:

@@ -263,6 +263,7 @@ def _facts(context: Context) -> str:
     options = BackupOptions.of(next(iter(context.spec.of_kind("backup")), context.layer))
     facts = {
         "own": context.host.name,
+        "layer": context.layer.name,
         "members": _servers(context),
         "port": PORT,
         "status_port": STATUS_PORT,

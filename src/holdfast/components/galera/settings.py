@@ -44,7 +44,9 @@ _SHAPES_DATA = re.compile(
 
 def parameters(options: GaleraOptions) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """Return what a server reads at its start only, and what it takes while it runs; sorted, as files have it."""
-    derived = {"innodb_buffer_pool_size": options.buffer_pool_size, "wsrep_sync_wait": _SYNC_WAIT[options.writers]}
+    derived = {"wsrep_sync_wait": _SYNC_WAIT[options.writers]}
+    if options.sets_buffer_pool:
+        derived["innodb_buffer_pool_size"] = options.buffer_pool_size
     wanted = {**DEFAULTS, **derived, **{plain(name): value for name, value in options.parameters.items()}}
     if options.mutual_trust:
         everybody = int(written("max_connections", wanted["max_connections"]) or 0)

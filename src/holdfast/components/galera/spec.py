@@ -26,8 +26,8 @@ class GaleraOptions(Options):
 
     buffer_pool: Memory = Field(
         default="256mb",
-        description="Memory for tables and indexes on each server (256mb, 2gb); half of the server if it has no "
-        "other work.",
+        description="Memory for tables and indexes on each server (256mb, 2gb). Unless it is set, it grows with "
+        "the server.",
     )
     writers: Literal["one", "all"] = Field(
         default="one",
@@ -56,6 +56,15 @@ class GaleraOptions(Options):
         """Return the size of the buffer pool."""
         megabytes = int(self.buffer_pool[:-2]) * (1024 if self.buffer_pool.endswith("gb") else 1)
         return 0 if host == self.arbitrator else megabytes * 2**20
+
+    def memory_percent(self, host: str) -> int:
+        """Return the buffer pool's part, unless the file gives a size."""
+        return 0 if host == self.arbitrator or self.sets_buffer_pool else 40
+
+    @property
+    def sets_buffer_pool(self) -> bool:
+        """Whether the file gives the size of the buffer pool."""
+        return "buffer_pool" in self.model_fields_set
 
     @property
     def buffer_pool_size(self) -> str:

@@ -2,6 +2,7 @@
 
 from holdfast.components.memcached.spec import MemcachedOptions
 from holdfast.model.component import Context, Declaration, Offer
+from holdfast.model.memory_budget import PROGRAM
 from holdfast.model.parts import Effect, File, Package, Part, Unit, systemd_drop_in
 from holdfast.model.spec import Host, Layer, Spec
 from holdfast.model.templates import render
@@ -19,7 +20,8 @@ def build(context: Context) -> tuple[Part, ...]:
     """Return the parts of one server. It reads its settings at its start only."""
     options = MemcachedOptions.of(context.layer)
     settings = render(__package__, "memcached.conf.j2", host=context.host, port=PORT, megabytes=options.megabytes)
-    drop_in = render(__package__, "memcached.service.j2")
+    share = f"{PROGRAM} {context.layer.name}" if options.memory_percent(context.host.name) else ""
+    drop_in = render(__package__, "memcached.service.j2", share=share)
     return (
         Package("memcached", UNIT),
         File("/etc/memcached.conf", settings, unit=UNIT, effect=Effect.RESTART),

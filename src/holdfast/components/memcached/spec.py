@@ -19,12 +19,17 @@ class MemcachedOptions(ShardedOptions):
 
     maxmemory: Memory = Field(
         default="256mb",
-        description="Memory for data on each server (256mb, 2gb); the cache is as large as all together.",
+        description="Memory for data on each server (256mb, 2gb); the cache is as large as all together. "
+        "Unless it is set, it grows with the server.",
     )
 
     def memory_bytes(self, _host: str) -> int:
         """Return one server's part of the cache."""
         return self.megabytes * 2**20
+
+    def memory_percent(self, _host: str) -> int:
+        """Return a tenth, unless the file gives a size."""
+        return 0 if "maxmemory" in self.model_fields_set else 10
 
     @property
     def megabytes(self) -> int:

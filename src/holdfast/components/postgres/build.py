@@ -7,7 +7,14 @@ from typing import Any
 from holdfast.components.postgres.accounts import accounts, list_roles, render_drift_query
 from holdfast.components.postgres.alerts import alerts
 from holdfast.components.postgres.certificates import certificates
-from holdfast.components.postgres.defaults import INITDB, SEGMENT_MB, by_effect, dynamic, measured_limits
+from holdfast.components.postgres.defaults import (
+    INITDB,
+    SEGMENT_MB,
+    by_effect,
+    dynamic,
+    max_connections,
+    measured_limits,
+)
 from holdfast.components.postgres.extensions import CRON, CRON_DATABASE, with_required
 from holdfast.components.postgres.names import (
     CONFIGURATION,
@@ -49,7 +56,7 @@ from holdfast.model.terms import ArchiveTerms, DcsTerms
 PACKAGE = "postgres_tool"
 MODULES = (
     *("__init__", "dcs", "facts", "patroni_api", "postmaster", "sessions", "extensions", "clean_schema"),
-    *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "start", "switchover"),
+    *("bootstrap", "configtest", "dynamic_config", "guard", "maintenance", "roles", "sizing", "start", "switchover"),
     *("dropped_tables", "partial_restore", "recovery", "recovery_target", "restore", "restore_note", "restored_copy"),
     *("former_data", "import_account", "limits", "lineage", "pinned", "rebuild", "replay", "survivor", "wal"),
 )
@@ -152,7 +159,7 @@ def _scripts(context: Context) -> tuple[Part, ...]:
 def _facts(context: Context) -> dict[str, object]:
     """Return what the programs must know of a member: `service/facts.py` says what each word means."""
     names, options = own_names(context), PostgresOptions.of(context.layer)
-    same = ("unit", "port", "programs", "data", "tls", "held", "bootstrap_note", "unfinished", "strict")
+    same = ("unit", "port", "programs", "data", "tls", "held", "bootstrap_note", "unfinished", "strict", "config")
     return {name: getattr(names, name) for name in same} | {
         "name": context.host.name,
         "url": api_url(context),
@@ -167,6 +174,8 @@ def _facts(context: Context) -> dict[str, object]:
         "prefix": f"{NAMESPACE}{names.scope}/",
         "archive": getattr(_archive(context), "restore", ""),
         "measured": measured_limits(options),
+        "layer": context.layer.name,
+        "max_connections": max_connections(options),
         "socket": "" if options.fails_over_early(context.spec, context.layer.hosts) else names.socket,
     }
 
@@ -286,6 +295,7 @@ def _drop_in(context: Context) -> str:
         __package__,
         "patroni.service.j2",
         names=own_names(context),
+        is_sized=bool(PostgresOptions.of(context.layer).memory_percent(context.host.name)),
         patches=PATCHES,
         digest=digest([_patches()]),
         variable=f"PATRONI_{terms.protocol.upper()}_HOSTS",

@@ -32,6 +32,14 @@ FORMAT = (
 INITDB = (*FORMAT, "auth-local=peer", "auth-host=scram-sha-256")
 
 SLOT_LIMIT = "max_slot_wal_keep_size"
+_MEASURED = (
+    SLOT_LIMIT,
+    "temp_file_limit",
+    "max_wal_size",
+    "effective_cache_size",
+    "work_mem",
+    "maintenance_work_mem",
+)
 _PARAMETERS: Mapping[str, str] = {
     # Connections: TLS only (see pg_hba), SCRAM only.
     "ssl": "on",
@@ -66,13 +74,13 @@ _PARAMETERS: Mapping[str, str] = {
     "max_standby_archive_delay": "3s",
     # A forgotten transaction keeps its locks, and dead rows in all tables. pg_dump switches this off for itself.
     "idle_in_transaction_session_timeout": "10min",
-    # One query must not fill the disk. postgres-upkeep lowers this where little is free.
+    # One query must not fill the disk. postgres-upkeep adapts this and max_wal_size to the free space.
     "temp_file_limit": "5GB",
     # Short crash recovery.
     "checkpoint_timeout": "5min",
     "checkpoint_completion_target": "0.9",
     "max_wal_size": "2GB",
-    # Modest: the smallest cluster shares its hosts with everything else.
+    # For the smallest hosts. Each member overrides them from its own memory (service/sizing.py).
     "shared_buffers": SHARED_BUFFERS,
     "effective_cache_size": "1GB",
     "random_page_cost": "1.1",
@@ -135,9 +143,9 @@ def _parameters(options: PostgresOptions, hosts: int, tls: str, archive: Archive
 
 
 def measured_limits(options: PostgresOptions) -> list[str]:
-    """Return the parameters that follow each member's free disk space, because the cluster file does not set them."""
+    """Return the parameters that follow each member's disk and memory, because the cluster file does not set them."""
     given = {name.lower() for name in options.parameters}
-    return [name for name in (SLOT_LIMIT, "temp_file_limit") if name not in given]
+    return [name for name in _MEASURED if name not in given]
 
 
 def max_connections(options: PostgresOptions) -> int:

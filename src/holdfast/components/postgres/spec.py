@@ -87,6 +87,10 @@ class PostgresOptions(Options):
         given = {name.lower(): value for name, value in self.parameters.items()}
         return int(amount("shared_buffers", given.get("shared_buffers", SHARED_BUFFERS)) or 0) * 8192
 
+    def memory_percent(self, _host: str) -> int:
+        """Return a quarter, unless the file sets ``shared_buffers``."""
+        return 0 if "shared_buffers" in map(str.lower, self.parameters) else 25
+
     def fails_over_early(self, spec: Spec, hosts: tuple[str, ...]) -> bool:
         """It does wherever it can, unless the file says no."""
         return self.early_failover and not early_failover_lacks(spec, hosts)

@@ -7,6 +7,7 @@ from holdfast.components.valkey.names import Names, names_of
 from holdfast.components.valkey.spec import ValkeyOptions, min_replicas, quorum, sentinel_hosts
 from holdfast.model.component import Context, Declaration, Offer, Peer
 from holdfast.model.damaged_data import PROGRAM
+from holdfast.model.memory_claims import memory_claims
 from holdfast.model.parts import Effect, File, Package, Part, Secret, Unit, systemd_drop_in, value
 from holdfast.model.programs import LIBRARY, launcher, package
 from holdfast.model.site_state import STANDBY
@@ -17,7 +18,7 @@ from holdfast.model.terms import CacheTerms
 
 USER = "valkey"
 CHECK_KEY = "holdfast:check"
-PACKAGE, MODULES = "cache_tool", ("__init__", "cache", "sentinel", "server", "watch")
+PACKAGE, MODULES = "cache_tool", ("__init__", "cache", "sentinel", "server", "sizing", "watch")
 USERS = ("app", "operator", "probe", "replication", "sentinel")
 
 
@@ -93,7 +94,8 @@ def switchover(context: Context, to_host: str) -> Task:
 
 def _facts(context: Context) -> str:
     """Return what the programs must know: `service/cache.py` says what each word means."""
-    names = names_of(context.layer)
+    names, options = names_of(context.layer), ValkeyOptions.of(context.layer)
+    sized = [context.spec.host(name) for name in context.layer.hosts if options.memory_percent(name)]
     facts = {
         "group": names.group,
         "own": context.host.address,
@@ -109,6 +111,8 @@ def _facts(context: Context) -> str:
         "server": names.server,
         "sentinel_settings": names.sentinel_settings,
         "put_aside": PROGRAM,
+        "layer": context.layer.name,
+        "claims": {host.address: memory_claims(context.spec, host.name) for host in sized},
     }
     return json.dumps(facts, indent=2, sort_keys=True) + "\n"
 
@@ -157,6 +161,7 @@ def _server(context: Context) -> tuple[Part, ...]:
         _private(f"{folder}/users.acl", "users.acl.j2", unit, Effect.RELOAD, **_named(context)),
         _private(f"{folder}/holdfast.conf", "valkey.conf.j2", unit, Effect.RESTART, **values),
         File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
+        File(f"/etc/systemd/system/{names.sizing}", render(__package__, "sizing.service.j2", names=names)),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
         Unit(unit),
     )

@@ -42,6 +42,11 @@ class Names:
         """The unit that waits until an empty replica has the data."""
         return f"first-copy-{self.group}.service"
 
+    @property
+    def sizing(self) -> str:
+        """The unit that sets ``maxmemory`` after a start."""
+        return f"sizing-{self.group}.service"
+
     def script(self, name: str) -> str:
         """Return the path of one of its scripts."""
         return f"{self.library}/cache-{name}"

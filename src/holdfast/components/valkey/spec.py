@@ -38,7 +38,10 @@ Memory = Annotated[str, PlainValidator(size("256mb", tuple(_UNITS))), AfterValid
 class ValkeyOptions(Options):
     """Options of the cache layer served by Valkey."""
 
-    maxmemory: Memory = Field(default="256mb", description="Memory for data (256mb, 2gb).")
+    maxmemory: Memory = Field(
+        default="256mb",
+        description="Memory for data (256mb, 2gb). Unless it is set, it grows with the smallest server.",
+    )
     eviction: Literal["allkeys-lru", "volatile-lru", "noeviction"] = Field(
         default="allkeys-lru",
         description="What a full cache evicts: the least recently used of all keys, or of expiring keys "
@@ -48,6 +51,10 @@ class ValkeyOptions(Options):
     def memory_bytes(self, _host: str) -> int:
         """Return the size of the cache."""
         return _bytes(self.maxmemory)
+
+    def memory_percent(self, _host: str) -> int:
+        """Return a small share, unless the file gives a size: saving its data can take as much again."""
+        return 0 if "maxmemory" in self.model_fields_set else 6
 
 
 def check(spec: Spec, layer: Layer) -> tuple[Problem, ...]:

@@ -55,6 +55,7 @@ class Facts:
     none; ``places``: where. ``schedule``: when the daily one begins (HH:MM, UTC). ``questions``: database → query
     whose answer is neither empty nor 0 in a good backup. ``report``: with two sites, the file that `site.py` writes.
     ``copy_options``: the members' parameters that a restored copy must have too, as options of the server.
+    ``layer``: its name in the memory budget.
     """
 
     own: str
@@ -75,6 +76,7 @@ class Facts:
     questions: dict[str, str]
     report: str = ""
     copy_options: tuple[str, ...] = ()
+    layer: str = ""
 
     @property
     def others(self) -> tuple[str, ...]:

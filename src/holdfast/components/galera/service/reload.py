@@ -9,6 +9,7 @@ from holdfast.host.errors import Failed
 
 from .facts import read_facts, read_options
 from .session import Disconnected, Session, quoted
+from .sizing import measure_variables
 
 TIMEOUT_S = 10.0
 _CERTIFICATES = ("FLUSH SSL", "SET GLOBAL wsrep_provider_options = 'socket.ssl_reload=1'")
@@ -31,11 +32,14 @@ def changes(text: str, given: Iterable[str], options: Mapping[str, str]) -> tupl
     return tuple(f"SET GLOBAL {each}" for each in (*gone, *lines))
 
 
-def main(session: Session, path: Path) -> None:
-    """Set what has changed. Raises SystemExit if the server refuses or times out: it still has the old values."""
+def main(session: Session, path: Path, computed: Mapping[str, str]) -> None:
+    """Set what has changed; a variable that has left the file gets its ``computed`` value, if it has one.
+
+    Raises SystemExit if the server refuses or times out: it still has the old values.
+    """
     try:
         given = session.query(_GIVEN.format(quoted(str(path))), TIMEOUT_S)
-        for statement in (*_CERTIFICATES, *changes(path.read_text(), given, read_options(path))):
+        for statement in (*_CERTIFICATES, *changes(path.read_text(), given, {**computed, **read_options(path)})):
             session.query(statement, TIMEOUT_S)
     except Disconnected as error:
         print(f"{error}; it reads its files when it starts")
@@ -44,5 +48,6 @@ def main(session: Session, path: Path) -> None:
 
 
 if __name__ == "__main__":
+    facts = read_facts(sys.argv[1])
     with closing(Session()) as own:
-        main(own, read_facts(sys.argv[1]).parameters)
+        main(own, facts.parameters, measure_variables(facts))

@@ -6,7 +6,6 @@ server. A database with backups never starts empty unless `seed.py`, or a person
 
 import os
 import re
-import shutil
 import sys
 import time
 from collections.abc import Mapping
@@ -40,10 +39,12 @@ from .facts import (
     last_view,
     read_damage,
     read_facts,
+    read_options,
 )
 from .peers import states
 from .restore_journal import ended_here, last_restore, write_ended
 from .roles import REPLICA
+from .sizing import gcache_option, measure_variables, server_options
 from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
 
 SERVER = "/usr/sbin/mariadbd"
@@ -64,7 +65,6 @@ INSTALL = (
 # InnoDB's crash recovery grows with the data.
 INSTALL_TIMEOUT_S, RECOVERY_TIMEOUT_S = 3600.0, 86400.0
 POLL_S, RETRY_S = 0.5, 10.0
-MOST_BINLOG_BYTES = 4 * 2**30
 # A server that ends this soon after its start has not joined the cluster. After so many in a row `status` says so.
 SOON_S, TOO_OFTEN = 60.0, 3
 # A message that does not change is repeated after this time.
@@ -84,7 +84,7 @@ def main(facts: Facts) -> None:
     publish(facts, starting)
     make_whole(DATA)
     reset_replication(DATA)
-    cluster, position = recovered()
+    cluster, position = recovered(*server_options(measure_variables(facts), read_options(facts.parameters)))
     begin, ended = f"{cluster}:{position}", ended_here(facts)
     if cluster in ended and is_restored(cluster, restore := last_restore()):
         # These data go on as a cluster of their own, which gets its name when it starts.
@@ -100,16 +100,11 @@ def main(facts: Facts) -> None:
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    limit = binlog_limit(shutil.disk_usage(DATA).total, facts.parameters.read_text())
+    configured = read_options(facts.parameters)
+    sizes = [*server_options(measure_variables(facts), configured), gcache_option(configured)]
     # `restore --survivor` brings only the Python modules to a host of version 1.0.0.
     command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
-    os.execv(command[0], [*command, f"--wsrep-start-position={begin}", *limit, *options])  # noqa: S606
-
-
-def binlog_limit(disk_bytes: int, parameters: str) -> list[str]:
-    """Return the option that gives the binlog a tenth of the disk, unless the user's ``parameters`` set it."""
-    is_set = re.search(r"(?m)^max_binlog_total_size =", parameters)
-    return [] if is_set else [f"--max-binlog-total-size={min(disk_bytes // 10, MOST_BINLOG_BYTES)}"]
+    os.execv(command[0], [*command, f"--wsrep-start-position={begin}", *sizes, *options])  # noqa: S606
 
 
 def publish(facts: Facts, state: MemberState) -> None:
@@ -200,9 +195,9 @@ def reset_replication(data: Path) -> None:
             files.remove(path)
 
 
-def recovered() -> tuple[str, int]:
+def recovered(*options: str) -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, after a crash too. Raises Failed."""
-    done = commands.run((SERVER, "--wsrep-recover", "--disable-log-error"), RECOVERY_TIMEOUT_S)
+    done = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), RECOVERY_TIMEOUT_S)
     found = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", done.stderr)
     if not done.ok or not found:
         raise Failed(f"the data cannot be read: {complaint(done.stderr)}")

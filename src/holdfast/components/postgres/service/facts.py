@@ -17,8 +17,9 @@ class Facts:
     runtime directories of Patroni and of `maintenance.py`. ``dcs``: host:port of its members, the nearest first; the
     database's keys are below ``prefix``. ``archive``: the program that restores backups, "" without backups.
     ``roles``: the file with the roles and their passwords. ``members``: the API of each one at this site.
-    ``measured``: the parameters that follow the free disk space. ``socket``: where `guard.py` checks that the
-    postmaster answers; "" if early failover does that.
+    ``measured``: the parameters that follow the disk and the memory. ``socket``: where `guard.py` checks that the
+    postmaster answers; "" if early failover does that. ``config``: Patroni's file. ``layer``: its name in the memory
+    budget.
 
     Marker files: ``held`` says why this member waits during a restore, ``bootstrap_note`` how far the bootstrap of a
     new cluster is. ``unfinished`` exists until that has ended. ``strict`` exists while a restore has switched
@@ -48,6 +49,9 @@ class Facts:
     members: dict[str, str] = field(default_factory=dict)
     measured: list[str] = field(default_factory=list)
     socket: str = ""
+    config: str = ""
+    layer: str = ""
+    max_connections: int = 200
 
     @property
     def corrupt(self) -> Path:

@@ -1,6 +1,6 @@
 """Routine care of a member, run by the timer postgres-upkeep: postgres-tool maintenance FACTS TURN
 
-1. Limits temporary files, and the WAL that replication slots may keep, by the free space on this disk.
+1. Sets the parameters that follow this host's memory and free disk space (`sizing.py`).
 2. Switches strict synchronous mode off again, if an interrupted restore has left it on.
 3. Rebuilds a replica that can no longer follow, one member at a time, in the order of TURN (0, 1, …).
 4. Notes for `status` which extensions of the databases this host has no package for.
@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from holdfast.host import files
+from holdfast.host import files, memory
 from holdfast.host.errors import Failed
 
 from .extensions import unavailable
@@ -23,35 +23,14 @@ from .facts import Facts, read_facts
 from .patroni_api import Api, explained, follows, is_corrupt, members
 from .rebuild import needs_help, rebuild_if_stuck
 from .sessions import member_sql, run
+from .sizing import memory_parameters_mb, slot_limit_mb, temp_limit_mb, wal_size_mb
 from .switchover import best_candidate
 
-MIN_SLOT_LIMIT_MB = 64
-MIN_TEMP_LIMIT_MB, MAX_TEMP_LIMIT_MB = 16, 5120
-MIB = 2**20
 # Within this time the other members see that one is being rebuilt.
 TURN_S = 4.0
 TIMEOUT_S = 30.0
 # A restore that still runs leaves strict mode by itself within this time.
 STRICT_MODE_TIMEOUT_S = 120.0
-
-
-def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
-    """Return how much WAL slots may keep: at most a third of the room that WAL can have, as a power of two.
-
-    The rest is for what is written until the next checkpoint, which drops such a slot, and for the tables. A power of
-    two seldom changes.
-    """
-    third = (wal_bytes + free_bytes) // MIB // 3
-    return max(MIN_SLOT_LIMIT_MB, 1 << max(third, 1).bit_length() - 1)
-
-
-def temp_limit_mb(free_bytes: int) -> int:
-    """Return the limit for one process's temporary files: at most a quarter of the free space, as a power of two.
-
-    A parallel query has three processes.
-    """
-    quarter = max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB)
-    return min(MAX_TEMP_LIMIT_MB, 1 << quarter.bit_length() - 1)
 
 
 def main(path: str, turn: str) -> None:
@@ -87,12 +66,14 @@ def until_next_run() -> Iterator[None]:
 
 
 def set_limits(facts: Facts) -> None:
-    """Set the limits that follow this member's free disk space, if they have to change. Raises Failed, OSError."""
+    """Set the limits that follow this member's disk and memory, if they have to change. Raises Failed, OSError."""
     wal = Path(facts.data, "pg_wal")
     free_bytes, wal_bytes = shutil.disk_usage(wal).free, sum(path.stat().st_size for path in wal.iterdir())
     limits_mb = {
         "max_slot_wal_keep_size": slot_limit_mb(wal_bytes, free_bytes),
         "temp_file_limit": temp_limit_mb(free_bytes),
+        "max_wal_size": wal_size_mb(wal_bytes, free_bytes),
+        **memory_parameters_mb(memory.share_mb(facts.layer), memory.total_mb(), facts.max_connections),
     }
     lines = Path(facts.data, "postgresql.auto.conf").read_text().splitlines()
     for name in facts.measured:

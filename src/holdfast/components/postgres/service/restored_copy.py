@@ -61,6 +61,8 @@ ISOLATED = {
 }
 # A little of the memory, and no waiting for the disk: what is lost in a power cut is restored again.
 SMALL = {"shared_buffers": "32MB", "huge_pages": "off", "max_connections": "20", "fsync": "off", "jit": "off"}
+# The backup has what the leader's host could afford.
+SMALL |= {"work_mem": "4MB", "maintenance_work_mem": "64MB", "max_wal_size": "1GB"}
 # pg_hba for people: the superuser needs no password, everybody else that of production.
 HBA_FOR_PEOPLE = "local all postgres peer\nlocal all all scram-sha-256\n"
 # pg_hba and pg_ident otherwise: only this program connects, as any role.

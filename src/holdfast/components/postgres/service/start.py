@@ -9,6 +9,7 @@
 5. Removes what an interrupted bootstrap has left, which the other members would wait for forever.
 6. Right after the first, waits while the disk is full: a rewind would fail.
 7. Holds back a former leader whose disk has gone back in time, until another member leads. Then it is rebuilt.
+8. Writes this host's ``shared_buffers``.
 """
 
 import json
@@ -29,6 +30,7 @@ from . import former_data, wal
 from .dcs import CONFIG, INITIALIZE, LEADER, RESTORE, Dcs
 from .facts import Facts, read_facts
 from .postmaster import remove_stale_pid_file
+from .sizing import write_local_config
 
 # Below the unit's start timeout. After it this program fails, and systemd starts it again.
 TIMEOUT_S = 25.0
@@ -165,6 +167,7 @@ def main(path: str, variable: str, *endpoints: str) -> None:
     former_data.settle(Path(facts.data), dcs)
     remove_interrupted_bootstrap(facts, dcs)
     disable_reverted_leader(facts, dcs)
+    write_local_config(facts)
     Path(facts.run, "environment").write_text(f"{variable}={','.join(order)}\n")
 
 

@@ -6,12 +6,13 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from holdfast.host import commands, files, records
 from holdfast.host.errors import Failed
+from holdfast.model.memory_budget import Claim
 
 USER = "valkey"
 # A server or sentinel that is silent for so long counts as not answering.
@@ -28,7 +29,8 @@ class Facts:
     ``group``: what sentinels call the cache. ``own``: this host's address; ``data`` and ``sentinels``: those of all
     hosts with a server and with a sentinel. ``folder``: the configuration, ``state``: what the engines write.
     ``server``: the unit. ``sentinel_settings``: what a sentinel's own file is made from. ``put_aside``: the program
-    that removes damaged data.
+    that removes damaged data. ``claims``: by address, those on the memory of each host with a server; empty if the
+    cluster file sets ``maxmemory``.
     """
 
     group: str
@@ -45,6 +47,8 @@ class Facts:
     server: str
     sentinel_settings: str
     put_aside: str
+    layer: str = ""
+    claims: dict[str, dict[str, Claim]] = field(default_factory=dict)
 
 
 class Leadership(NamedTuple):
@@ -95,7 +99,7 @@ class Cache:
     def info(self, address: str) -> dict[str, str]:
         """Return the INFO fields of a server as a dictionary; an empty one when it does not answer."""
         try:
-            sections = ("server", "replication", "persistence", "keyspace")
+            sections = ("server", "replication", "persistence", "keyspace", "memory")
             text = self.ask(address, self.facts.port, "probe", "INFO", *sections)
         except Failed:
             return {}

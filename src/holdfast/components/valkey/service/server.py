@@ -9,6 +9,7 @@ or with one that has gone back in time.
 """
 
 import math
+import re
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -53,7 +54,7 @@ def start(cache: Cache) -> None:
         # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
         argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
         commands.run(argv, PUT_ASIDE_TIMEOUT_S, stdout=None, stderr=None)
-    lines = [f"include {facts.folder}/holdfast.conf"]
+    lines = [f"include {facts.folder}/holdfast.conf", *remembered_size(cache)]
     if primary != facts.own:
         lines.append(f"replicaof {primary} {facts.port}")
         if cache.has_copy():
@@ -63,6 +64,14 @@ def start(cache: Cache) -> None:
             lines.append("replica-priority 0")
     cache.put(cache.server_file, "\n".join(lines) + "\n")
     print(f"starting as {'primary' if primary == facts.own else 'replica of ' + primary} ({why})")
+
+
+def remembered_size(cache: Cache) -> list[str]:
+    """Return the line with the ``maxmemory`` that `sizing.py` has set last; none if the cluster file sets it."""
+    if not cache.facts.claims or not files.is_file(cache.server_file):
+        return []
+    with files.reading(cache.server_file) as file:
+        return re.findall(r"(?m)^maxmemory \w+$", file.read().decode(errors="replace"))
 
 
 def require_empty_peers(cache: Cache) -> None:

@@ -1,0 +1,67 @@
+"""The parameters that follow a member's memory and free disk space. All sizes are in MiB.
+
+Limits on the disk are powers of two, so that they seldom change.
+"""
+
+import json
+from pathlib import Path
+
+from holdfast.host import files, memory
+from holdfast.host.disks import MIB
+
+from .facts import Facts
+
+MIN_SLOT_LIMIT_MB = 64
+MIN_TEMP_LIMIT_MB, USUAL_TEMP_LIMIT_MB = 16, 5120
+MIN_WAL_MB, USUAL_WAL_MB, MAX_WAL_MB = 256, 2048, 8192
+
+
+def _power_of_two(number: int) -> int:
+    """Round down to a power of two."""
+    return 1 << max(number, 1).bit_length() - 1
+
+
+def slot_limit_mb(wal_bytes: int, free_bytes: int) -> int:
+    """Return how much WAL slots may keep: at most a third of the space that WAL can have.
+
+    The rest is for what is written until the next checkpoint, which drops such a slot, and for the tables.
+    """
+    return max(MIN_SLOT_LIMIT_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 3))
+
+
+def wal_size_mb(wal_bytes: int, free_bytes: int) -> int:
+    """Return how much WAL forces a checkpoint: less than usual on a tight disk, more on a large one."""
+    ample_mb = max(USUAL_WAL_MB, _power_of_two((wal_bytes + free_bytes) // MIB // 16))
+    return max(MIN_WAL_MB, min(slot_limit_mb(wal_bytes, free_bytes), ample_mb, MAX_WAL_MB))
+
+
+def temp_limit_mb(free_bytes: int) -> int:
+    """Return the limit for one process's temporary files: at most a quarter of the free space.
+
+    A parallel query has three processes. Beyond the usual limit it is at most an eighth.
+    """
+    quarter_mb = _power_of_two(max(free_bytes // MIB // 4, MIN_TEMP_LIMIT_MB))
+    return min(quarter_mb, max(USUAL_TEMP_LIMIT_MB, quarter_mb // 2))
+
+
+def memory_parameters_mb(buffers_mb: int, total_mb: int, max_connections: int) -> dict[str, int]:
+    """Return what goes with shared buffers of that size, on a host with ``total_mb``."""
+    return {
+        "effective_cache_size": max(1024, min(3 * buffers_mb, total_mb * 3 // 4)),
+        # If every session sorts at once, they take as much again as the buffers.
+        "work_mem": min(max(4, buffers_mb // max_connections), 64),
+        # Each of three autovacuum workers may take it.
+        "maintenance_work_mem": min(max(64, buffers_mb // 8), 1024),
+    }
+
+
+def write_local_config(facts: Facts) -> None:
+    """Fill the folder from which Patroni reads its own file and this host's ``shared_buffers``. Raises OSError.
+
+    Not ALTER SYSTEM, as for the others: a clone or a restore would carry the value to a smaller host.
+    """
+    folder = Path(facts.run, "config")
+    parameters = {"shared_buffers": f"{memory.share_mb(facts.layer)}MB"}
+    files.make_folder(folder)
+    files.link(folder / "member.yml", facts.config)
+    files.replace(folder / "memory.yml", json.dumps({"postgresql": {"parameters": parameters}}) + "\n")

@@ -1,0 +1,16 @@
+"""What the layers of a cluster claim of each host's memory."""
+
+from dataclasses import asdict
+
+from holdfast.model.memory_budget import Claim
+from holdfast.model.spec import Spec
+
+
+def memory_claims(spec: Spec, host: str) -> dict[str, dict[str, object]]:
+    """Return layer → `Claim` as JSON data, for the layers that want memory on a host."""
+    claims = {
+        name: Claim(layer.kind, layer.options.memory_percent(host), layer.options.memory_bytes(host) // 2**20)
+        for name, layer in sorted(spec.layers.items())
+        if host in layer.hosts
+    }
+    return {name: asdict(claim) for name, claim in claims.items() if claim.percent or claim.least_mb}
