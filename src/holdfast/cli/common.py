@@ -41,7 +41,7 @@ AppOption = Annotated[str, typer.Option("--app", help=_APP_HELP, show_default=Fa
 # For verbs that follow something, where -f means that.
 LongFileOption = Annotated[Path, typer.Option("--file", envvar="HOLDFAST_FILE", help=_FILE_HELP, show_default=True)]
 TimeoutOption = Annotated[
-    float, typer.Option("--timeout", min=1, help="Seconds a changed member may take to become healthy.")
+    float, typer.Option("--timeout", min=1, help="Seconds a changed member may stay unhealthy without progress.")
 ]
 WithoutOption = Annotated[list[str] | None, typer.Option("--without", help="Skip this host. May be repeated.")]
 ListsOption = Annotated[

@@ -1,17 +1,21 @@
 """The verb by which a site moves out: a dump and files that any hoster takes."""
 
 import asyncio
+import sys
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from holdfast.cli import progress
 from holdfast.cli.common import CLUSTER_FILE, AppOption, FileOption, application, open_cluster, without_standby
 from holdfast.cli.terminal import say
 from holdfast.host import files
 from holdfast.host.packing import despite_deletions
 from holdfast.model.errors import UsageError
+from holdfast.model.progress import Meter, Progress, size_words
 from holdfast.model.spec import SiteOptions
 from holdfast.moving.database import Database, database_of, has_database
 from holdfast.moving.export import DUMP_FILE, FILES_FILE, compressed, make_portable, pack_command
@@ -79,7 +83,14 @@ async def _download(cluster: Cluster, commands: Mapping[str, Sequence[str]], tar
         host = next((each for each in commands if each in fleet.wires), "")
         if not host:
             raise RunError(f"no host can provide {target.name} now: holdfast status says why")
-        with target.open("wb") as file:
-            async for piece in compressed(fleet.wires[host], commands[host]):
-                file.write(piece)
+        line, meter = progress.Progress(sys.stderr), Meter()
+        try:
+            with target.open("wb") as file:
+                async for piece in compressed(fleet.wires[host], commands[host]):
+                    file.write(piece)
+                    meter.advances(Progress(file.tell()), time.monotonic())
+                    if pace := meter.pace():
+                        line.live(f"{target.name}: {size_words(file.tell())}, {pace}")
+        finally:
+            line.end()
     return host

@@ -45,6 +45,7 @@ from holdfast.model.staging import STAGED, VISITOR, Staging
 from holdfast.moving import promotion
 from holdfast.moving.promotion import Change, Listing
 from holdfast.runner import gate
+from holdfast.runner.agent import run_data_command
 from holdfast.runner.cluster import Cluster
 from holdfast.runner.errors import RunError
 from holdfast.runner.mail import Relays, relay_hosts
@@ -54,9 +55,6 @@ from holdfast.runner.transition import read_layout
 from holdfast.views.changes import plan_lines, step_lines
 from holdfast.views.staging import change_lines
 from holdfast.wire.base import Wire, once
-
-# Reading all code once, or removing all uploads, on a busy server.
-FILES_TIMEOUT_S = 1800.0
 
 
 def staging_create(
@@ -273,7 +271,7 @@ def _open(file: Path, app: str) -> tuple[Cluster, Layer, Staging]:
 
 
 async def _ask(wire: Wire, site: Layer, verb: str, stdin: bytes = b"") -> str:
-    done = await wire.run(Names(site).tool(verb), stdin, FILES_TIMEOUT_S)
+    done = await run_data_command(wire, Names(site).tool(verb), stdin.decode())
     if done.exit_code:
         raise RunError(f"the copy of {site.name}: {done.stderr.strip() or 'no answer'}")
     return done.stdout
@@ -314,4 +312,7 @@ async def _drop_mail(cluster: Cluster, site: Layer) -> None:
 async def _on_all_hosts(cluster: Cluster, command: str, argv: tuple[str, ...]) -> None:
     """After an interruption nobody knows which one had the copy."""
     async with cluster.undisturbed(command) as fleet:
-        await asyncio.gather(*(fleet.run(host, argv, FILES_TIMEOUT_S) for host in fleet.wires))
+        results = await asyncio.gather(*(run_data_command(wire, argv) for wire in fleet.wires.values()))
+        for host, result in zip(fleet.wires, results, strict=True):
+            if result.exit_code:
+                raise RunError(f"{host}: {' '.join(argv)}: {(result.stderr or result.stdout).strip()}")

@@ -2,6 +2,7 @@
 
 `run` returns how a command ended, `output` insists on success, `pipe` joins two, and `started` is for a command that
 is read or fed while it runs. A command reads nothing from our standard input unless it is told to.
+A command whose run time grows with the data gets a `Stall` in the place of its timeout.
 """
 
 import math
@@ -17,6 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple, TypedDict, Unpack
 
+from holdfast.host.activity import Stall, StallWatch, process_tree
 from holdfast.host.errors import Failed, TimedOut
 
 # The exit codes of timeout(1) and of the shell.
@@ -30,6 +32,8 @@ MAX_SLOWNESS = 20.0
 REAP_TIMEOUT_S = 2.0
 
 Argv = Sequence[str | Path]
+# Seconds in all, or seconds without work.
+Limit = float | Stall
 # One of `PIPE`, `DEVNULL` and `STDOUT`, an open file, or None for our own stream.
 Stream = int | IO[Any] | None
 
@@ -84,7 +88,7 @@ class Result(NamedTuple):
 
 def run(
     argv: Argv,
-    timeout_s: float,
+    timeout_s: Limit,
     *,
     feed: str | bytes | None = None,
     stretch: bool = False,
@@ -105,10 +109,13 @@ def run(
     with _reaped(process):
         if on_start:
             on_start(process.pid)
-        return _collect(process, argv, timeout_s, feed.encode() if isinstance(feed, str) else feed, stretch)
+        data = feed.encode() if isinstance(feed, str) else feed
+        if isinstance(timeout_s, Stall):
+            return _collect_until_stall(process, argv, timeout_s, data)
+        return _collect(process, argv, timeout_s, data, stretch)
 
 
-def output(argv: Argv, timeout_s: float, *, feed: str | bytes | None = None, **options: Unpack[Options]) -> str:
+def output(argv: Argv, timeout_s: Limit, *, feed: str | bytes | None = None, **options: Unpack[Options]) -> str:
     """Run a command that must succeed, and return its standard output. Raises TimedOut, Failed."""
     return run(argv, timeout_s, feed=feed, **options).checked()
 
@@ -119,32 +126,21 @@ def systemctl(*words: str, timeout_s: float = 60.0) -> Result:
 
 
 @contextmanager
-def started(argv: Argv, timeout_s: float, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
+def started(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterator["subprocess.Popen[bytes]"]:
     """Yield a running command. It is killed at the timeout and when the block ends, so ``wait()`` for it inside.
 
     Raises OSError if it cannot start, and TimedOut after the block if the timeout has killed it.
     """
-    process, expired = _spawn(argv, options), threading.Event()
-
-    def expire() -> None:
-        if process.poll() is None:
-            expired.set()
-            _kill(process)
-
-    timer = threading.Timer(timeout_s, expire)
-    timer.daemon = True
-    try:
-        with _reaped(process):
-            if math.isfinite(timeout_s):
-                timer.start()
+    process = _spawn(argv, options)
+    with _reaped(process), _limited(process, timeout_s) as expired:
+        try:
             yield process
-    finally:
-        timer.cancel()
-        if expired.is_set():
-            raise TimedOut(f"{Path(argv[0]).name} timed out after {timeout_s:g} s")
+        finally:
+            if expired.is_set():
+                raise TimedOut(f"{Path(argv[0]).name} {_expiry(timeout_s)}")
 
 
-def pipe(source: Argv, sink: Argv, timeout_s: float, **options: Unpack[Options]) -> Result:
+def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Result:
     """Run ``source | sink``, and return how the sink ended, or the source if it failed by itself.
 
     ``env`` and ``cwd`` are for both. Raises TimedOut, and OSError if the source cannot start.
@@ -206,6 +202,56 @@ def _collect(
     return Result(program, TIMED_OUT, stderr=f"timed out after {round(limit_s, 1):g} s")
 
 
+def _collect_until_stall(process: "subprocess.Popen[bytes]", argv: Argv, stall: Stall, feed: bytes | None) -> Result:
+    program, watch = Path(argv[0]).name, StallWatch(process.pid, stall)
+    if process.stdin and feed is not None:
+        # After its first timeout `communicate` would send no more.
+        threading.Thread(target=_feed, args=(process.stdin, feed), daemon=True).start()
+        process.stdin = None
+    while True:
+        try:
+            stdout, stderr = process.communicate(timeout=watch.interval_s)
+        except subprocess.TimeoutExpired:
+            if watch.has_stalled():
+                _kill(process)
+                return Result(program, TIMED_OUT, stderr=_expiry(stall))
+        else:
+            return Result(program, process.returncode, _text(stdout), _text(stderr))
+
+
+def _feed(stream: IO[bytes], data: bytes) -> None:
+    with suppress(BrokenPipeError), stream:
+        stream.write(data)
+
+
+@contextmanager
+def _limited(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threading.Event]:
+    """Kill a command at its limit while the block runs; yield the event that says so."""
+    ended, expired = threading.Event(), threading.Event()
+
+    def enforce() -> None:
+        if isinstance(limit, Stall):
+            watch = StallWatch(process.pid, limit)
+            while not ended.wait(watch.interval_s) and not watch.has_stalled():
+                pass
+        else:
+            ended.wait(limit)
+        if not ended.is_set() and process.poll() is None:
+            expired.set()
+            _kill(process)
+
+    if limit != math.inf:
+        threading.Thread(target=enforce, daemon=True).start()
+    try:
+        yield expired
+    finally:
+        ended.set()
+
+
+def _expiry(limit: Limit) -> str:
+    return f"made no progress for {limit.seconds:g} s" if isinstance(limit, Stall) else f"timed out after {limit:g} s"
+
+
 def _text(data: bytes | None) -> str:
     return (data or b"").decode(errors="replace")
 
@@ -229,19 +275,6 @@ def _kill(process: "subprocess.Popen[bytes]") -> None:
 
     It gets no group of its own by default: whoever kills our group must reach it too.
     """
-    for pid in (*_family(process.pid), -process.pid):
+    for pid in (*process_tree(process.pid), -process.pid):
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
-
-
-def _family(pid: int) -> list[int]:
-    children: dict[int, list[int]] = {}
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError, IndexError):
-            # proc(5): the parent is the second field after the name, which may hold anything.
-            parent = int((folder / "stat").read_bytes().rpartition(b")")[2].split()[1])
-            children.setdefault(parent, []).append(int(folder.name))
-    family = [pid]
-    for each in family:
-        family += children.pop(each, [])
-    return family

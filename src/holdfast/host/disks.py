@@ -72,7 +72,7 @@ def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
 
 
 def run_backup(
-    argv: commands.Argv, timeout_s: float, refusal: Callable[[], str], **options: Unpack[commands.Options]
+    argv: commands.Argv, timeout_s: commands.Limit, refusal: Callable[[], str], **options: Unpack[commands.Options]
 ) -> commands.Result:
     """Run a command as `commands.run` does, and interrupt it as soon as there is a ``refusal``. Raises NoRoom."""
     ended, why = threading.Event(), refusal()

@@ -10,7 +10,8 @@ WEEK_S = 7 * DAY_S
 SKEW_S = HOUR_S
 # Backups are made at least daily.
 MAX_PAUSE_S = DAY_S + HOUR_S
-# For commands whose run time grows with the data: a day for each terabyte.
+# The last resort of a wait for work that cannot be watched, such as a lock or a statement: a day for each terabyte.
+# A command that does the work itself gets `DATA_STALL` of `host/activity.py`.
 DATA_TIMEOUT_S = 7 * DAY_S
 # A failed retry waits this many times as long as it ran, so retries take a tenth of the host's time at most.
 RETRY_FACTOR = 10

@@ -133,13 +133,15 @@ class Unit:
     """A systemd unit: enabled and running, or kept off for good (masked).
 
     ``verify`` is a command that must succeed after files changed, and before a link changes or a unit restarts; if it
-    fails, the files go back to what they were. ``timeout_s``: so long its restart may take.
+    fails, the files go back to what they were. ``timeout_s``: so long its restart may take. ``loads_data``: its
+    start grows with the data, so only the time counts in which its processes do no work.
     """
 
     name: str
     running: bool = True
     verify: tuple[str, ...] = ()
     timeout_s: float = 120.0
+    loads_data: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
+from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warnings, by_code
 
 # The remedy of a member that only a step of its design makes healthy: an apply does not wait for it, but acts.
@@ -55,7 +56,8 @@ class Reading:
 
     ``warnings``: what will go wrong unless somebody acts. The member is still healthy, so no gate waits for them.
     ``remedy``: what helps, where the reader can tell; a command only if it fixes exactly this.
-    ``lasting``: it is receiving a full copy of its data, which may take hours: no gate times out meanwhile.
+    ``lasting``: it is receiving a full copy of its data, which may take hours, and pause for minutes.
+    ``progress``: it is doing work that grows with the data. Gates wait while that advances, and also a full copy.
     ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
     ``available``: False when this host has nothing to examine. Nobody waits for that, and nobody calls it healthy.
     ``timed_out``: a probe got no answer in time, so a role, a fact or a job that is missing here may be there.
@@ -73,6 +75,12 @@ class Reading:
     available: bool = True
     timed_out: bool = False
     minor: tuple[str, ...] = ()
+    progress: Progress | None = None
+
+    @property
+    def work(self) -> Progress | None:
+        """The progress that a gate follows; None if the member does nothing that grows with the data."""
+        return self.progress or (Progress() if self.lasting else None)
 
     @property
     def warning(self) -> str:

@@ -3,13 +3,14 @@
 import base64
 import json
 import zlib
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
 from holdfast.model.errors import KnownError
+from holdfast.model.probes import Output
 from holdfast.model.programs import with_imports
 from holdfast.model.templates import module
 from holdfast.wire.base import Wire, WireError
@@ -80,6 +81,15 @@ async def ask(wire: Wire, ask: str, request: Data, talk: AsyncIterable[bytes] | 
     async for event in events(wire, ask, request, talk):
         answer = event.get("answer", answer)
     return answer
+
+
+async def run_data_command(wire: Wire, argv: Sequence[str], stdin: str = "") -> Output:
+    """Run a command whose time grows with the data, until it ends or stalls. Raises WireError."""
+    try:
+        answer = await ask(wire, "data_command", {"argv": list(argv), "stdin": stdin})
+    except AskError as error:
+        raise WireError(str(error)) from error
+    return Output(answer["exit_code"], answer["stdout"], answer["stderr"])
 
 
 async def from_file(path: Path) -> AsyncIterator[bytes]:

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from holdfast.design.cluster_status import NOT_VITAL_S
 from holdfast.design.design import Design
@@ -11,7 +12,9 @@ from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
+from holdfast.model.progress import Patience, Progress
 from holdfast.model.task import Pending, in_doubt
+from holdfast.runner import agent
 from holdfast.runner.context import RunContext
 from holdfast.runner.errors import GateError, UnreachableError
 from holdfast.runner.fleet import Fleet, observe, probes_of
@@ -20,8 +23,8 @@ from holdfast.runner.log_excerpts import JournalLine, failure_line
 from holdfast.runner.plan import redacted
 from holdfast.wire.base import WireError
 
-# How long a changed member may take to become healthy, unless `--timeout` says otherwise: in general, where only
-# running services are restarted or a leader moves, and in a switch to the other site.
+# How long a changed member may be unhealthy without progress, unless `--timeout` says otherwise: in general, where
+# only running services are restarted or a leader moves, and in a switch to the other site.
 TIMEOUT_S, RESTART_TIMEOUT_S, SITE_SWITCH_TIMEOUT_S = 180.0, 60.0, 120.0
 # Most members are back within a second or two, so at first a gate asks more often.
 PAUSE_S, FIRST_PAUSE_S, FIRST_S = 0.5, 0.1, 2.0
@@ -74,32 +77,49 @@ async def wait_for(
     """Wait until no member is pending. Raises GateError with the reason and the last journal lines.
 
     Members that no customer depends on hold nobody up: after a moment they are reported and no longer waited for.
-    While one gets all of its data the time does not count.
+    The timeout begins again whenever a pending member makes progress with its data.
     """
     watched = tuple(members)
     if not watched:
         return {}
     begun = time.monotonic()
-    shown = ""
+    patience, shown = Patience(ctx.gate_timeout_s, begun), ""
     while True:
         readings = await observe_only(ctx, watched)
         pending = {member: readings[member] for member in pending_of(readings)}
         if not pending:
             return readings
-        if lasting(pending):
-            begun = time.monotonic()
-        elapsed_s = time.monotonic() - begun
+        work = await _work_of(ctx, pending)
+        patience.update(work.items(), bool(lasting(pending)), time.monotonic())
         vital = {member.host for member in pending if ctx.design.components[member.component].vital}
         _refuse_lost(ctx.fleet, vital)
-        if elapsed_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
+        if patience.idle_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
             ctx.say(f"continuing without {_words(pending)}: no customer depends on it")
             return readings
-        if elapsed_s > ctx.gate_timeout_s:
-            raise GateError(await _explain(ctx, pending))
+        if patience.is_over:
+            raise GateError(await _explain(ctx, pending, patience.failure))
         words = _words(pending)
-        ctx.tell(Event(f"waiting for {words}  {elapsed_s:.0f} s / {ctx.gate_timeout_s:.0f} s", {}, words == shown))
+        ctx.tell(Event(f"waiting for {words}  {patience.describe(work)}", {}, words == shown))
         shown = words
-        await asyncio.sleep(FIRST_PAUSE_S if elapsed_s < FIRST_S and not lasting(pending) else PAUSE_S)
+        await asyncio.sleep(FIRST_PAUSE_S if time.monotonic() - begun < FIRST_S and not lasting(pending) else PAUSE_S)
+
+
+async def _work_of(ctx: RunContext, pending: Mapping[Member, Reading]) -> dict[str, Progress]:
+    """Return the progress of the members that work on their data, by name."""
+    work = {}
+    for member, reading in pending.items():
+        if (progress := reading.work) is None:
+            continue
+        if progress.done_bytes is None and (wire := ctx.fleet.wires.get(member.host)):
+            with suppress(WireError, agent.AskError):
+                answer = await agent.ask(wire, "disk_traffic", {"units": _units(ctx, member)})
+                progress = replace(progress, done_bytes=answer["disk_bytes"])
+        work[member.name] = progress
+    return work
+
+
+def _units(ctx: RunContext, member: Member) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(unit for probe in probes_of(ctx.design, member) for unit in probe.units))
 
 
 def _refuse_lost(fleet: Fleet, awaited: set[str]) -> None:
@@ -186,11 +206,10 @@ def _why(reading: Reading) -> str:
     return reading.reason or (f"{reading.role} only" if reading.role else str(reading.state))
 
 
-async def _explain(ctx: RunContext, pending: Mapping[Member, Reading]) -> str:
-    texts = [f"not healthy within {ctx.gate_timeout_s:.0f} s: {_words(pending)}"]
+async def _explain(ctx: RunContext, pending: Mapping[Member, Reading], verdict: str) -> str:
+    texts = [f"{verdict}: {_words(pending)}"]
     for member in pending:
-        units = (unit for probe in probes_of(ctx.design, member) for unit in probe.units)
-        said = await _journal(ctx, member.host, tuple(dict.fromkeys(units)))
+        said = await _journal(ctx, member.host, _units(ctx, member))
         last = "\n".join(f"{each.at.astimezone():%H:%M:%S} {each.text}" for each in said[-LAST_LINES:]) or "(none)"
         texts.append(f"last journal lines of {member.name}:\n{last}")
         # Last, where the eye is: a stack trace has often pushed it out of the lines above.

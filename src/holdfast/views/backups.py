@@ -9,11 +9,11 @@ from rich.text import Text
 
 from holdfast.model.backup import Backups
 from holdfast.model.canary import Canary, Verdict
+from holdfast.model.progress import size_words
 from holdfast.views.page import BLANK, Line, Page, columns, say
 from holdfast.views.text import clean, unique
 
 _TITLES = ("repository", "restorable from (UTC)", "to", "backups", "size", "last restore test")
-_UNITS = ("B", "kB", "MB", "GB", "TB")
 _VERDICTS = {
     Verdict.DELETABLE: "a thief with the keys of {} can delete these backups",
     Verdict.LOCKED: "a thief with the keys of {} cannot delete new files",
@@ -68,12 +68,3 @@ def _row(each: Backups) -> list[Text]:
 
 def _moment(when: datetime | None, never: str = "-") -> str:
     return f"{when.astimezone(UTC):%Y-%m-%d %H:%M:%S}" if when else never
-
-
-def size_words(size_bytes: float) -> str:
-    """Return a size with three digits or fewer before its unit."""
-    for unit in _UNITS:
-        if size_bytes < 1000 or unit == _UNITS[-1]:
-            return f"{size_bytes:.0f} {unit}" if unit == "B" or size_bytes >= 10 else f"{size_bytes:.1f} {unit}"
-        size_bytes /= 1000
-    raise AssertionError("the last unit takes every size")

@@ -6,8 +6,8 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from holdfast.model.dump import Contents
+from holdfast.model.progress import size_words, time_words
 from holdfast.moving.uploads import Size
-from holdfast.views.backups import size_words
 from holdfast.views.page import Page, columns, titles
 from holdfast.views.text import clean, counted, listed
 
@@ -18,11 +18,7 @@ def pace_words(what: str, done_bytes: float, all_bytes: float, seconds: float) -
     """Say how much of something is done, how fast that is, and how long it will still take."""
     share, per_s = done_bytes / all_bytes if all_bytes else 1.0, done_bytes / seconds if seconds else 0.0
     said = f"{what}: {share:.0%} of {size_words(all_bytes)}, {size_words(per_s)}/s"
-    return f"{said}, {_left((all_bytes - done_bytes) / per_s)} left" if per_s else said
-
-
-def _left(seconds: float) -> str:
-    return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"
+    return f"{said}, {time_words((all_bytes - done_bytes) / per_s)} left" if per_s else said
 
 
 def contents_words(name: str, contents: Contents) -> Iterable[str]:

@@ -9,7 +9,7 @@ from holdfast.components.app.containers import as_volume_owner, image_check, vol
 from holdfast.components.app.environment import for_settings, given_names, secret, variables
 from holdfast.components.app.php import PACKAGES, mount_point_check, php_command, php_parts
 from holdfast.components.app.recipes import interpreter
-from holdfast.components.app.shared_folders import MERGE_TIMEOUT_S, can_share, shared_parts
+from holdfast.components.app.shared_folders import MERGE_STALL_S, can_share, shared_parts
 from holdfast.components.app.spec import (
     AppOptions,
     asked_as,
@@ -158,7 +158,8 @@ def _web_unit(context: Context) -> Unit:
         image = places(home(layer), context.spec.sources[layer.name].digest)[0]
         checks.append(shlex.join((*volume_check(layer), image)))
     verify = ("sh", "-c", " && ".join(checks)) if checks else ()
-    return Unit(unit(layer), verify=verify, timeout_s=restart_s(layer) + (MERGE_TIMEOUT_S if sharing else 0))
+    timeout_s = restart_s(layer) + (MERGE_STALL_S if sharing else 0)
+    return Unit(unit(layer), verify=verify, timeout_s=timeout_s, loads_data=bool(sharing))
 
 
 def _generated(layer: Layer, variable: str) -> Secret:

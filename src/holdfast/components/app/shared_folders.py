@@ -10,8 +10,8 @@ from holdfast.model.parts import File, Part, Step
 from holdfast.model.programs import LIBRARY
 from holdfast.model.templates import program, render
 
-# So long a start may take that copies a host's files into a shared folder.
-MERGE_TIMEOUT_S = 3600
+# So long a start may make no progress that copies a host's files into a shared folder.
+MERGE_STALL_S = 3600
 # The application can keep its note, or stop the program that reads it. Neither may fail a run, so an attempt counts
 # as done for a minute, by a mark of root's ($0).
 _TELL = 'timeout -s KILL 20 "$@"; touch "$0"'

@@ -11,7 +11,7 @@ from holdfast.components.app.containers import (
 )
 from holdfast.components.app.php import RUN, mounts
 from holdfast.components.app.recipes import INSTALLED
-from holdfast.components.app.shared_folders import MERGE_TIMEOUT_S, merge_command, shared_program
+from holdfast.components.app.shared_folders import merge_command, shared_program
 from holdfast.components.app.spec import (
     PINNED,
     AppOptions,
@@ -94,7 +94,6 @@ def unit_file(context: Context, name: str, command: str, **words: object) -> str
         shared_root=ROOT,
         sites=bool(context.spec.sites),
         merge=merge_command(context),
-        merge_s=MERGE_TIMEOUT_S,
         command=literal(systemd_words(command)),
         directory=directory(layer),
         release=directory(layer) if source else "",

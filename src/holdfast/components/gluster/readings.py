@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.progress import Progress
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.model.warnings import Code, Warnings
 
@@ -42,7 +43,8 @@ def read_folder(output: Output, own: str) -> Reading:
     paused = PAUSED if answer.get("paused") else ""
     if waiting and not far:
         why = paused or f"{waiting} files are being copied to a server that was away"
-        return Reading(State.STARTING, reason=why, facts=facts, lasting=True)
+        progress = Progress(left=waiting, unit="files")
+        return Reading(State.STARTING, reason=why, facts=facts, lasting=True, progress=progress)
     if far:
         missing = f"the brick on {far[0]} is unreachable: if one more fails, no file can be read or written"
         return Reading(State.OK, facts=facts, warnings={Code.BRICK_UNREACHABLE: missing, **room})

@@ -9,6 +9,7 @@ from typing import Any
 from holdfast.components.databases import restored_first
 from holdfast.components.postgres.names import AS_POSTGRES, own_names
 from holdfast.components.postgres.service.limits import LIMITS
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 from holdfast.model.component import Context
 from holdfast.model.member import Member
 from holdfast.model.probes import Output, Reading
@@ -18,8 +19,6 @@ from holdfast.model.task import Pending, Task, leaves
 
 # `service/restore.py` gives a member less time to stop (`STOP_TIMEOUT_S`) than this.
 HOLD_TIMEOUT_S = 900.0
-# The only timeout of a recovery. It must never end one that is merely large: a week is 500 GB at under 1 MB/s.
-RESTORE_TIMEOUT_S = 7 * 86400.0
 
 
 def switchover(context: Context, to_host: str) -> Task:
@@ -142,7 +141,7 @@ def _restore(context: Context, note: Mapping[str, Any], members: list[Member]) -
         why="only files that differ are copied, then WAL is replayed; if that fails, the former leader returns",
         interrupts="" if note["alone"] else waits,
         pending=_not_there(members, note["before"]),
-        timeout_s=RESTORE_TIMEOUT_S,
+        timeout_s=DATA_TIMEOUT_S,
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.model.probes import APPLY, Output, Reading, State, object_in
+from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warned, by_code
 
 _LAG_LIMIT_BYTES = 64 * 1024 * 1024
@@ -41,7 +42,18 @@ def read_postgres(
         _facts(own, cluster) | _shares(hindrance),
         warnings=by_code(_warnings(own, hindrance)),
         remedy=_remedy(own, hindrance, patronictl, rebuild) if reason else "",
+        progress=_progress(own, cluster),
     )
+
+
+def _progress(own: Mapping[str, Any], cluster: Mapping[str, Any]) -> Progress | None:
+    """Return how far a member is with its WAL. Crash recovery and rewind tell nothing: the disk shows those."""
+    if not _role(own):
+        return Progress()
+    if (lag := _lag(own, cluster) or 0) <= _LAG_LIMIT_BYTES:
+        return None
+    positions = own.get("xlog", {})
+    return Progress(max(positions.get("received_location") or 0, positions.get("replayed_location") or 0), lag)
 
 
 def _warnings(own: Mapping[str, Any], hindrance: Mapping[str, Any]) -> Iterator[Warned]:

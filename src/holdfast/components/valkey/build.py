@@ -163,7 +163,7 @@ def _server(context: Context) -> tuple[Part, ...]:
         File(f"/etc/systemd/system/{names.first_copy}", render(__package__, "first-copy.service.j2", names=names)),
         File(f"/etc/systemd/system/{names.sizing}", render(__package__, "sizing.service.j2", names=names)),
         systemd_drop_in(unit, render(__package__, "server.service.j2", names=names)),
-        Unit(unit),
+        Unit(unit, loads_data=True),
     )
 
 

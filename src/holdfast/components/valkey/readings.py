@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from holdfast.model.probes import Output, Reading, State
+from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, by_code
 
 PRIMARY, REPLICA, WATCHER = "primary", "replica", "sentinel"
@@ -19,7 +20,17 @@ def read_server(output: Output) -> Reading:
         return Reading(State.STARTING, reason="it is loading its data from disk")
     if output.exit_code or "role" not in facts:
         return Reading(State.DOWN, reason=f"the server does not answer: {_last(output)}")
-    return _read_primary(facts) if facts["role"] == "master" else _read_replica(facts)
+    reading = _read_primary(facts) if facts["role"] == "master" else _read_replica(facts)
+    if facts.get("loading") == "1":
+        progress = _progress(facts, "loading_loaded_bytes", "loading_total_bytes")
+        return Reading(State.STARTING, reading.role, "it is loading its data", reading.facts, progress=progress)
+    return reading
+
+
+def _progress(facts: dict[str, str], done_field: str, total_field: str) -> Progress:
+    """A copy that comes straight from the primary's memory has no total."""
+    done_bytes, total_bytes = int(facts.get(done_field, 0)), int(facts.get(total_field, 0))
+    return Progress(done_bytes, total_bytes - done_bytes if total_bytes > done_bytes else None)
 
 
 def _read_primary(facts: dict[str, str]) -> Reading:
@@ -57,12 +68,14 @@ def _read_replica(facts: dict[str, str]) -> Reading:
     primary = facts.get("master_host", "")
     kept = {"primary": primary, "offset": facts.get("slave_repl_offset", "")}
     if facts.get("master_sync_in_progress") == "1":
-        return Reading(State.STARTING, REPLICA, f"it is copying the data of {primary}", kept)
+        progress = _progress(facts, "master_sync_read_bytes", "master_sync_total_bytes")
+        return Reading(State.STARTING, REPLICA, f"it is copying the data of {primary}", kept, progress=progress)
     if facts.get("master_link_status") != "up":
         silent_s = facts.get("master_link_down_since_seconds", "?")
         return Reading(State.DEGRADED, REPLICA, f"no connection to the primary {primary} for {silent_s} s", kept)
     if facts.get("slave_priority") == "0":
-        return Reading(State.STARTING, REPLICA, "it cannot be promoted until it has saved its first copy", kept)
+        reason = "it cannot be promoted until it has saved its first copy"
+        return Reading(State.STARTING, REPLICA, reason, kept, progress=Progress())
     return Reading(State.OK, REPLICA, facts=kept)
 
 

@@ -7,6 +7,8 @@ import stat
 from pathlib import Path
 
 from holdfast.host import files
+from holdfast.host.activity import Stall
+from holdfast.host.commands import Limit
 from holdfast.host.errors import Failed
 from holdfast.host.ledger import Ledger, read_ledger, text_digest, write_ledger
 from holdfast.runner.onhost.certificates import filled, has_certificate, put_certificate
@@ -195,7 +197,8 @@ def settle_units(ledger: Ledger, member: str, units: list[Data], changed: list[s
             # Written down before it starts: a unit that runs and is not in the ledger is somebody else's.
             ledger["units"][part["name"]] = {"member": member}
             write_ledger(ledger)
-            settle(ledger, part["name"], ledger["owed"].get(part["name"], "none"), part["timeout_s"])
+            limit = Stall(part["timeout_s"], part["name"]) if part["loads_data"] else part["timeout_s"]
+            settle(ledger, part["name"], ledger["owed"].get(part["name"], "none"), limit)
         elif look_unit(part, {"units": unit_states([part["name"]])}):
             must(["systemctl", "mask", "--now", "--quiet", "--", part["name"]], 90)
         say(event="done", key=part["key"])
@@ -212,7 +215,7 @@ def read_units_anew(names: list[str], changed: list[str]) -> None:
         must(["systemctl", "daemon-reload"])
 
 
-def settle(ledger: Ledger, name: str, effect: str, timeout_s: float = 120.0) -> None:
+def settle(ledger: Ledger, name: str, effect: str, timeout_s: Limit = 120.0) -> None:
     """Enable a unit and bring it to run with its present files."""
     state = unit_states([name])[name]
     if state.get("UnitFileState") in ("masked", "masked-runtime"):
@@ -232,7 +235,7 @@ def settle(ledger: Ledger, name: str, effect: str, timeout_s: float = 120.0) -> 
     write_ledger(ledger)
 
 
-def start_or_explain(action: str, name: str, timeout_s: float) -> None:
+def start_or_explain(action: str, name: str, timeout_s: Limit) -> None:
     """Do something to a unit. Raises Failed with the unit's last journal lines."""
     done = run(["systemctl", action, "--", name], timeout_s)
     if done.exit_code:

@@ -41,7 +41,7 @@ def lower_priority(pid: int) -> None:
             Path(f"/proc/{pid}/autogroup").write_text(str(LOOKING_NICE))
 
 
-def run(argv: Argv, timeout_s: float = 60.0, aside: bool = False) -> Result:
+def run(argv: Argv, timeout_s: commands.Limit = 60.0, aside: bool = False) -> Result:
     """Run a command; see `commands.run`. A failure names its first words, and all lines end as on Unix.
 
     ``aside``: it runs at low priority, and its timeout does not stretch: a drill looks in rounds.

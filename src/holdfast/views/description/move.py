@@ -6,10 +6,10 @@ from holdfast.design.design import Design
 from holdfast.design.planning.answers import Answers
 from holdfast.design.planning.size import load_of
 from holdfast.design.planning.units import amount
+from holdfast.model.progress import size_words
 from holdfast.model.spec import SiteOptions
 from holdfast.model.sql import SqlTerms
 from holdfast.moving.plan import FETCH_SHARE, IMPORT_BYTES_PER_S, SWITCH_S, Move, Transfer, outage_s
-from holdfast.views.backups import size_words
 from holdfast.views.report.markdown import bullets
 from holdfast.views.text import joined
 

@@ -14,11 +14,10 @@ import sys
 from pathlib import Path
 
 from holdfast.host import commands, crashes, quarantine
+from holdfast.host.activity import DATA_STALL
 
 # Data are well, and may not be read or written now.
 NOT_DAMAGED = re.compile("no space left|permission denied|temporarily unavailable|too many open files", re.IGNORECASE)
-# A test reads the data, however much that is.
-TEST_TIMEOUT_S = 86400.0
 
 
 def complaints(words: list[str], said: str) -> list[str]:
@@ -33,7 +32,7 @@ def named(words: list[str], there: list[str]) -> list[str]:
 
 def fails(test: str, path: Path) -> bool:
     """Tell whether data fail a test. Raises TimedOut, and OSError if it cannot start: that says nothing of them."""
-    with commands.started((test, path), TEST_TIMEOUT_S, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
+    with commands.started((test, path), DATA_STALL, stdout=commands.DEVNULL, stderr=commands.DEVNULL) as process:
         return process.wait() != 0
 
 

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.host import commands, files
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
+from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .accounts import REPLICATOR
 from .facts import LARGE_PACKETS, SITE_CONNECTION, SOCKET, Facts
@@ -28,8 +30,6 @@ DUMP = (
 )
 BINLOG_PURGED = 1236
 TIMEOUT_S, SOURCE_TIMEOUT_S = 30.0, 5.0
-# A dump and its loading grow with the data.
-DUMP_TIMEOUT_S = 7 * 86400.0
 _DATABASES = "SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1"
 _STATUS = f"""SELECT JSON_OBJECT('address', Master_Host,
     'runs', Slave_IO_Running <> 'No' AND Slave_SQL_Running = 'Yes' AND Last_IO_Errno = 0,
@@ -148,7 +148,7 @@ def dump(file: Path, options: tuple[str, ...] = LOCAL_LOGIN, password: str = "")
     try:
         with draft.open("wb") as out:
             source = ("mariadb-dump", "--no-defaults", *DUMP, *options)
-            commands.pipe(source, ("gzip", "-1"), DUMP_TIMEOUT_S, stdout=out, env=_environment(password)).checked()
+            commands.pipe(source, ("gzip", "-1"), DATA_STALL, stdout=out, env=_environment(password)).checked()
         files.move(draft, file)
     finally:
         files.discard(draft)
@@ -171,5 +171,5 @@ def load(fetched: Fetched) -> None:
     # A statement that fails is full of users' data, which do not belong into the journal.
     client = ("mariadb", "--no-defaults", "--binary-mode", "--sandbox", "--skip-print-query-on-error")
     options = (*LOCAL_LOGIN, LARGE_PACKETS)
-    commands.pipe(("zcat", fetched.file), (*client, *options), DUMP_TIMEOUT_S, env=_environment()).checked()
+    commands.pipe(("zcat", fetched.file), (*client, *options), DATA_TIMEOUT_S, env=_environment()).checked()
     create_all(fetched.objects)

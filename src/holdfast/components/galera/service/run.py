@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from holdfast.host import commands, disks, files, records
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.waiting import FOREVER, polls
 
@@ -62,8 +63,7 @@ INSTALL = (
     "--disable-log-bin",
     "--skip-test-db",
 )
-# InnoDB's crash recovery grows with the data.
-INSTALL_TIMEOUT_S, RECOVERY_TIMEOUT_S = 3600.0, 86400.0
+INSTALL_TIMEOUT_S = 3600.0
 POLL_S, RETRY_S = 0.5, 10.0
 # A server that ends this soon after its start has not joined the cluster. After so many in a row `status` says so.
 SOON_S, TOO_OFTEN = 60.0, 3
@@ -197,7 +197,7 @@ def reset_replication(data: Path) -> None:
 
 def recovered(*options: str) -> tuple[str, int]:
     """Return the cluster and the position of the data on this host, after a crash too. Raises Failed."""
-    done = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), RECOVERY_TIMEOUT_S)
+    done = commands.run((SERVER, "--wsrep-recover", "--disable-log-error", *options), DATA_STALL)
     found = re.search(r"Recovered position:\s*([0-9a-f-]{36}):(-?\d+)", done.stderr)
     if not done.ok or not found:
         raise Failed(f"the data cannot be read: {complaint(done.stderr)}")

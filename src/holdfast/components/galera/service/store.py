@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from holdfast.host import commands
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.restored_copies import run
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
@@ -36,7 +37,7 @@ def upload(facts: Facts, repository: str, what: str, name: str, words: Iterable[
 def download(facts: Facts, entry: Entry, *command: str, folder: str | None = None) -> None:
     """Feed a backup or binlog file to a command that runs as the server's user. Raises Failed."""
     source = (facts.store, "bring", entry.repository, entry.id, entry.name, *_from(folder))
-    commands.pipe(source, (*AS_SERVER, *command), DATA_TIMEOUT_S, cwd="/").checked()
+    commands.pipe(source, (*AS_SERVER, *command), DATA_STALL, cwd="/").checked()
 
 
 def read_catalog(facts: Facts, folder: str | None = None) -> tuple[tuple[Entry, ...], dict[str, str]]:

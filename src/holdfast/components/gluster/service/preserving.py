@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from holdfast.host import commands, disks, files, quarantine
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 
 COPY = ("cp", "--recursive", "--no-dereference", "--preserve", "--parents", "--force")
-COPY_TIMEOUT_S = 1800.0
 
 
 def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -> bool:
@@ -28,7 +28,7 @@ def preserve(brick: Path, losers: Mapping[str, tuple[Path, Collection[Path]]]) -
             for name, (top, paths) in losers.items():
                 (draft / name).mkdir()
                 argv = ("xargs", "--null", "--no-run-if-empty", *COPY, f"--target-directory={draft / name}", "--")
-                commands.output(argv, COPY_TIMEOUT_S, feed=b"\0".join(map(os.fsencode, paths)), cwd=top)
+                commands.output(argv, DATA_STALL, feed=b"\0".join(map(os.fsencode, paths)), cwd=top)
             files.move(draft, entry := quarantine.add_entry(folder))
         quarantine.trim(folder)
     except (Failed, OSError) as error:

@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from holdfast.model.probes import State
+from holdfast.model.progress import Progress
 from holdfast.model.updates import Turn
 
 
@@ -27,6 +28,7 @@ class MemberHealth:
     application: str = ""
     suspects: Sequence[str] = ()
     minor: Sequence[str] = ()
+    work: Progress | None = None
 
     @property
     def name(self) -> str:

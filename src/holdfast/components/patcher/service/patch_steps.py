@@ -16,6 +16,7 @@ from itertools import zip_longest
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
+from holdfast.model.progress import Patience
 from holdfast.model.updates import Order, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
@@ -28,6 +29,8 @@ PAUSE_S, LOCK_PAUSE_S = 2.0, 5.0
 STEADY_S = 5.0
 # An application that is sick for a moment, as while its workers move, must not be excused for a whole turn.
 RECOVERY_S = 20.0
+# The pace of a member that catches up is reported this often.
+REPORT_S = 30.0
 # No scheduled turn begins later than this: the quiet hours are over.
 WINDOW_S = 4 * 3600.0
 # systemd ends a service that does not stop in its own time; workers may have hours.
@@ -263,21 +266,20 @@ def _sshd(facts: Facts) -> list[str]:
 
 
 def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
-    """Return the first view without objections. Raises Failed. The timeout restarts while a member is cloned."""
-    begun_s, told = time.monotonic(), ""
+    """Return the first view without objections. Raises Failed. The timeout restarts while a member makes progress."""
+    patience, told, told_s = Patience(timeout_s, time.monotonic()), "", 0.0
 
     def passes() -> ClusterHealth | None:
-        nonlocal begun_s, told
+        nonlocal told, told_s
         if not (found := objections(view := queries.health(facts))):
             return view
-        if any(each.lasting for each in view.members):
-            begun_s = time.monotonic()
-        elapsed_s = time.monotonic() - begun_s
-        if elapsed_s > timeout_s:
-            raise Failed(f"not healthy within {timeout_s:g} s: {'; '.join(found)}")
-        if found[0] != told:
-            told = found[0]
-            say(f"waiting: {told}" + (f"  {elapsed_s:.0f} s / {timeout_s:g} s" if timeout_s < FOREVER else ""))
+        work, now_s = {member.name: member.work for member in view.sick if member.work}, time.monotonic()
+        patience.update(work.items(), any(member.lasting for member in view.members), now_s)
+        if patience.is_over:
+            raise Failed(f"{patience.failure}: {'; '.join(found)}")
+        if found[0] != told or (work and now_s - told_s >= REPORT_S):
+            told, told_s = found[0], now_s
+            say(f"waiting: {told}" + (f"  {patience.describe(work)}" if timeout_s < FOREVER else ""))
         return None
 
     return wait_until("the cluster's health", passes, FOREVER, PAUSE_S)

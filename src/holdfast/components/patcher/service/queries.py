@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from holdfast.host import peers, records
+from holdfast.host.activity import disk_bytes_of
 from holdfast.host.dcs import DcsError
 from holdfast.host.errors import Failed
 from holdfast.host.probing import readings
 from holdfast.model.probes import Reading, State
+from holdfast.model.progress import Progress as DataProgress
 from holdfast.model.updates import Phase
 
 from . import lock
@@ -137,7 +139,8 @@ def _progress(members: Sequence[MemberHealth] = ()) -> Progress:
 
 
 def _members(facts: Facts) -> list[MemberHealth]:
-    found = readings(json.loads(Path(facts.probes).read_text()), stretch=True)
+    probes = json.loads(Path(facts.probes).read_text())
+    found = readings(probes, stretch=True)
     members = [
         MemberHealth(
             component=member.name,
@@ -151,8 +154,16 @@ def _members(facts: Facts) -> list[MemberHealth]:
             busy=reading.busy,
             application=member.application,
             minor=reading.minor,
+            work=_measured(reading.work, [probe for probe in probes if probe["member"] == member.name]),
         )
         for member in facts.members
         for reading in [found.get(member.name, Reading(State.OK))]
     ]
     return with_suspects(members, last_turn())
+
+
+def _measured(work: DataProgress | None, probes: Sequence[dict[str, Any]]) -> DataProgress | None:
+    """Fill in the disk traffic of a member whose engine does not count its work."""
+    if work is None or work.done_bytes is not None:
+        return work
+    return replace(work, done_bytes=disk_bytes_of(unit for probe in probes for unit in probe["units"]))

@@ -9,6 +9,7 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 
 from holdfast.host import disks, locks, records
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import (
     DATA_TIMEOUT_S,
@@ -216,7 +217,7 @@ def verify_if_due(stanza: str, number: int, known: Progress) -> Progress:
         return known
     try:
         # It ends with 0 whatever it finds.
-        said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_TIMEOUT_S)
+        said = pgbackrest(OWN, stanza, f"--repo={number}", "--output=text", "verify", timeout_s=DATA_STALL)
         for label in INVALID.findall(said):
             # One without a readable manifest takes no annotation, and cannot be restored either.
             with suppress(Failed):
@@ -263,7 +264,7 @@ def expire(stanza: str, number: int, *, is_disk_full: bool = False) -> None:
     # With a count above the number of full backups, pgBackRest removes only what aborted backups have left.
     count = len(fulls) + 1 if base is None else len(fulls) - base
     retention = (f"--{option}-type=count", f"--{option}={count}")
-    pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_TIMEOUT_S)
+    pgbackrest(OWN, stanza, f"--repo={number}", *retention, "expire", timeout_s=DATA_STALL)
 
 
 def within_room(path: Path, stanza: str, number: int, *words: str) -> str:
@@ -286,7 +287,7 @@ def within_room(path: Path, stanza: str, number: int, *words: str) -> str:
         return disks.refuses_backups(folder, limit) if folder else ""
 
     try:
-        return checked(disks.run_backup(argv, DATA_TIMEOUT_S, refusal))
+        return checked(disks.run_backup(argv, DATA_STALL, refusal))
     except disks.NoRoom:
         # A backup gets its manifest last. No other one runs: we hold the lock.
         for each in folder.glob(f"backup/{stanza}/[0-9]*-*[FDI]") if folder else ():

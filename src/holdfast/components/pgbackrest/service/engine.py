@@ -84,7 +84,7 @@ def leads(stanza: str) -> bool:
     return (data / "postmaster.pid").exists() and not (data / "standby.signal").exists()
 
 
-def pgbackrest(path: Path, stanza: str, *words: str, timeout_s: float = QUERY_TIMEOUT_S) -> str:
+def pgbackrest(path: Path, stanza: str, *words: str, timeout_s: commands.Limit = QUERY_TIMEOUT_S) -> str:
     """Run pgBackRest with a file of settings, and return what it prints. Raises Failed."""
     return checked(commands.run((PGBACKREST, f"--config={path}", f"--stanza={stanza}", *words), timeout_s))
 

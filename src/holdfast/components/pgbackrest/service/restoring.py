@@ -11,9 +11,9 @@ from math import inf
 from pathlib import Path
 
 from holdfast.host import records
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.restored_copies import refuse_outdated
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from .engine import (
     DATABASES,
@@ -155,7 +155,7 @@ def restore_first(
             words += (f"--target-timeline={'current' if is_current else timeline}",)
         which = f"backup {backup['label']} on {location_of(number)}"
         try:
-            pgbackrest(path, stanza, *words, "restore", timeout_s=DATA_TIMEOUT_S)
+            pgbackrest(path, stanza, *words, "restore", timeout_s=DATA_STALL)
         except Failed as error:
             reasons.append(f"{error} ({which})")
         else:

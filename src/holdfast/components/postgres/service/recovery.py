@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, holds_within
 
@@ -186,7 +187,7 @@ class Recovery:
         with (
             # A new file: in a folder of the server's user, root writes to nothing that exists.
             (self.private / "log").open("x") as log,
-            commands.started(argv, FOREVER, stdout=log, stderr=log, cwd="/") as process,
+            commands.started(argv, DATA_STALL, stdout=log, stderr=log, cwd="/") as process,
         ):
             try:
                 holds_within(lambda: process.poll() is not None or self._is_ready(), FOREVER, 0.25)

@@ -10,9 +10,10 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.host import commands, records
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.restore_tests import RestoreTest, attempt
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, WEEK_S, is_due
+from holdfast.model.backup_schedule import DAY_S, WEEK_S, is_due
 
 from . import local_copy, receipts
 from .progress import ROOT
@@ -164,7 +165,7 @@ def oversized(own: Application) -> str:
             find = ("find", *there, "-type", "f", "-size", f"+{disk_bytes(there)}c", "-print0", "-quit")
             copy = current_copy(own)
             wrapper = local_copy.reading_from(copy, without_links(own)) if copy else without_links(own)
-            return commands.run((*wrapper, *find), DATA_TIMEOUT_S).stdout.removesuffix("\0")
+            return commands.run((*wrapper, *find), DATA_STALL).stdout.removesuffix("\0")
     return ""
 
 

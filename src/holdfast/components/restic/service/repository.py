@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.host import commands, disks
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed, TimedOut
 from holdfast.host.restore_tests import FAILED_TEST
 from holdfast.host.waiting import polls
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 
 from . import receipts
 from .room import refusal
@@ -105,7 +105,7 @@ class Listing:
 def run(
     repository: Repository,
     *words: str,
-    timeout_s: float = DATA_TIMEOUT_S,
+    timeout_s: commands.Limit = DATA_STALL,
     by: tuple[str, ...] = (),
     stdout: commands.Stream = commands.PIPE,
 ) -> commands.Result:
@@ -138,7 +138,9 @@ def run(
     return result
 
 
-def restic(repository: Repository, *words: str, timeout_s: float = DATA_TIMEOUT_S, by: tuple[str, ...] = ()) -> str:
+def restic(
+    repository: Repository, *words: str, timeout_s: commands.Limit = DATA_STALL, by: tuple[str, ...] = ()
+) -> str:
     """Return what restic prints. Raises Failed, NoRepositoryError, LockedError."""
     return checked(repository, run(repository, *words, timeout_s=timeout_s, by=by))
 

@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from holdfast.host import commands, files
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import polls
 
@@ -27,8 +28,6 @@ UNREADABLE = (
 )
 # How long a server that may just be replaced waits for its successor before it leads again.
 ELECTION_TIMEOUT_S = 4.0
-# It may have to copy all data to another disk.
-PUT_ASIDE_TIMEOUT_S = 86400.0
 # How long a server that is to lead waits for all others, and one run of await-copy for the data.
 PEERS_TIMEOUT_S, COPY_TIMEOUT_S = 30.0, 300.0
 # The append-only file has no replication offset, so copies are compared by the time of their last write. A replica
@@ -53,7 +52,7 @@ def start(cache: Cache) -> None:
     if primary != facts.own or facts.data == [facts.own]:
         # Who leads has them, too. One that leads itself must not begin without: its replicas would do the same.
         argv = (facts.put_aside, facts.server, USER, facts.state, UNREADABLE, "", "appendonlydir")
-        commands.run(argv, PUT_ASIDE_TIMEOUT_S, stdout=None, stderr=None)
+        commands.run(argv, DATA_STALL, stdout=None, stderr=None)
     lines = [f"include {facts.folder}/holdfast.conf", *remembered_size(cache)]
     if primary != facts.own:
         lines.append(f"replicaof {primary} {facts.port}")

@@ -1,0 +1,122 @@
+"""What processes have done so far, by the kernel's counters, and whether that is work or only waiting."""
+
+import os
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+PROC = Path("/proc")
+
+
+class Activity(NamedTuple):
+    """Totals of some processes. All but ``wakeups`` include the children that they have waited for.
+
+    ``written_bytes``: to files, pipes and sockets. ``disk_bytes``: from and to disks. ``wakeups``: the only sign of
+    a walk through a network file system, where each file is a round trip.
+    """
+
+    written_bytes: float = 0
+    disk_bytes: float = 0
+    processor_s: float = 0
+    wakeups: float = 0
+
+
+# For each second. A program that polls several times a second stays below all of these.
+MIN_RATES = Activity(written_bytes=10_000, disk_bytes=64_000, processor_s=0.1, wakeups=50)
+
+
+class Stall(NamedTuple):
+    """A limit in the place of a timeout: a command may run until it has done no work for ``seconds``.
+
+    Its work is that of its process tree, and of the systemd ``unit`` that it waits for, if any. So this does not
+    suit a client whose statement a database server executes, nor one that waits for a lock.
+    """
+
+    seconds: float
+    unit: str = ""
+
+
+# Longer than the engines' own retries and lock waits, so that their error comes first.
+DATA_STALL = Stall(3600.0)
+
+
+class StallWatch:
+    """Tells whether a process tree has stalled. ``interval_s``: how often it wants to be asked."""
+
+    def __init__(self, pid: int, stall: Stall) -> None:
+        self._pid, self._stall = pid, stall
+        self._mark, self._marked_s = self._measure(), time.monotonic()
+        self.interval_s = min(stall.seconds / 2, 30.0)
+
+    def has_stalled(self) -> bool:
+        """Return whether every counter has stayed below its `MIN_RATES` for the whole limit."""
+        activity, now_s = self._measure(), time.monotonic()
+        idle_s = now_s - self._marked_s
+        if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._mark, MIN_RATES, strict=True)):
+            self._mark, self._marked_s = activity, now_s
+            return False
+        # A process that ends may take its counts along.
+        self._mark = Activity(*map(min, self._mark, activity))
+        return idle_s >= self._stall.seconds
+
+    def _measure(self) -> Activity:
+        in_unit = unit_processes([self._stall.unit]) if self._stall.unit else []
+        return activity_of({*process_tree(self._pid), *in_unit})
+
+
+def process_tree(pid: int) -> list[int]:
+    """Return a process and its descendants, parents first."""
+    children: dict[int, list[int]] = {}
+    for folder in PROC.glob("[0-9]*"):
+        with suppress(OSError, IndexError):
+            children.setdefault(int(_stat_fields(folder)[1]), []).append(int(folder.name))
+    tree = [pid]
+    for parent in tree:
+        tree += children.pop(parent, [])
+    return tree
+
+
+def unit_processes(units: Iterable[str]) -> list[int]:
+    """Return the processes of some systemd units. A service may be named without its suffix."""
+    names = {name for unit in units for name in (unit, f"{unit}.service")}
+    pids = []
+    for folder in PROC.glob("[0-9]*"):
+        with suppress(OSError):
+            if names.intersection((folder / "cgroup").read_text().strip().split("/")):
+                pids.append(int(folder.name))
+    return pids
+
+
+def disk_bytes_of(units: Iterable[str]) -> int:
+    """Return how much the running processes of some units have read from disks and written to them."""
+    return int(activity_of(unit_processes(units)).disk_bytes)
+
+
+def activity_of(pids: Iterable[int]) -> Activity:
+    """Return the totals of some processes. Counters that are gone, or may not be read, count as 0."""
+    written_bytes = disk_bytes = ticks = wakeups = 0
+    for folder in (PROC / str(pid) for pid in pids):
+        with suppress(OSError):
+            # utime, stime, cutime and cstime.
+            ticks += sum(map(int, _stat_fields(folder)[11:15]))
+            for thread in (folder / "task").iterdir():
+                wakeups += _counters(thread / "status").get(b"voluntary_ctxt_switches", 0)
+        traffic = _counters(folder / "io")
+        written_bytes += traffic.get(b"wchar", 0)
+        disk_bytes += traffic.get(b"read_bytes", 0) + traffic.get(b"write_bytes", 0)
+    return Activity(written_bytes, disk_bytes, ticks / os.sysconf("SC_CLK_TCK"), wakeups)
+
+
+def _stat_fields(folder: Path) -> list[bytes]:
+    """Return the fields of proc_pid_stat(5) after the name, which may hold anything."""
+    return (folder / "stat").read_bytes().rpartition(b")")[2].split()
+
+
+def _counters(path: Path) -> dict[bytes, int]:
+    try:
+        pairs = [line.partition(b":") for line in path.read_bytes().splitlines()]
+    except OSError:
+        return {}
+    return {name: int(value) for name, _, value in pairs if value.strip().isdigit()}

@@ -1,0 +1,135 @@
+"""Progress of work that grows with the data: whether it advances, how fast, and how long it will still take."""
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+# An engine that only waits, or tries to start again and again, writes less than this.
+MIN_BYTES_PER_S = 200_000
+# A count may begin again this many times, as with each phase of a recovery. A crash loop does so without end.
+MAX_RESTARTS = 5
+# Rates are averages over this time, and are shown once they cover `MIN_RATE_WINDOW_S`.
+RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
+# A full copy may pause for long, as for its source's checkpoint.
+COPY_STALL_S = 1800.0
+_UNITS = ("B", "kB", "MB", "GB", "TB")
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far some work is.
+
+    ``done_bytes``: a count that rises with the work. If an engine has none, gates fill in the disk traffic of the
+    member's units. ``left``: what remains, if that is known; in bytes, unless ``unit`` names something else.
+    """
+
+    done_bytes: int | None = None
+    left: int | None = None
+    unit: str = ""
+
+
+class Meter:
+    """Follows one piece of work. Times are seconds on any clock that never jumps."""
+
+    def __init__(self) -> None:
+        self._samples = deque[tuple[float, Progress]]()
+        self._mark: tuple[float, int] | None = None
+        self._least_left = self._most_left = -1
+        self._restarts = 0
+
+    def advances(self, progress: Progress, now_s: float) -> bool:
+        """Record a sample; return whether the work has advanced since it last did."""
+        self._samples.append((now_s, progress))
+        while len(self._samples) > 2 and now_s - self._samples[1][0] >= RATE_WINDOW_S:
+            self._samples.popleft()
+        has_done_more = progress.done_bytes is not None and self._has_done_more(progress.done_bytes, now_s)
+        has_less_left = progress.left is not None and self._has_less_left(progress.left)
+        return has_done_more or has_less_left
+
+    def pace(self) -> str:
+        """Return the recent rate, the remainder and its time, as far as they are known; "" if none is."""
+        if not self._samples:
+            return ""
+        (first_s, first), (last_s, last) = self._samples[0], self._samples[-1]
+        if (span_s := last_s - first_s) < MIN_RATE_WINDOW_S:
+            return ""
+        parts = []
+        if first.done_bytes is not None and last.done_bytes is not None and last.done_bytes > first.done_bytes:
+            parts.append(f"{size_words((last.done_bytes - first.done_bytes) / span_s)}/s")
+        if first.left and last.left and last.left < first.left:
+            amount = f"{last.left:,} {last.unit}" if last.unit else size_words(last.left)
+            parts.append(f"{amount} and about {time_words(last.left * span_s / (first.left - last.left))} left")
+        return ", ".join(parts)
+
+    def _has_done_more(self, done_bytes: int, now_s: float) -> bool:
+        if self._mark is None:
+            self._mark = now_s, done_bytes
+        marked_s, marked_bytes = self._mark
+        if done_bytes - marked_bytes > MIN_BYTES_PER_S * (now_s - marked_s):
+            self._mark = now_s, done_bytes
+            return True
+        # A small drop is only a helper process that has ended.
+        if marked_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S and self._restarts < MAX_RESTARTS:
+            self._mark, self._restarts = (now_s, done_bytes), self._restarts + 1
+        return False
+
+    def _has_less_left(self, left: int) -> bool:
+        if left > self._most_left:
+            # More work was found. Going up and down within known bounds is no progress.
+            self._least_left = self._most_left = left
+        is_less, self._least_left = left < self._least_left, min(self._least_left, left)
+        return is_less
+
+
+class Patience:
+    """The clock of a health gate. It begins again whenever a member that the gate waits for advances.
+
+    While one receives a full copy of its data, the limit is at least `COPY_STALL_S`.
+    """
+
+    def __init__(self, timeout_s: float, now_s: float) -> None:
+        self._timeout_s = self.limit_s = timeout_s
+        self._meters: dict[str, Meter] = {}
+        self._begun_s = self._advanced_s = self._copied_s = now_s
+        self.idle_s = 0.0
+
+    def update(self, work: Iterable[tuple[str, Progress]], is_copying: bool, now_s: float) -> None:
+        """Record the progress of members, by name, and set ``idle_s`` and ``limit_s``."""
+        for name, progress in work:
+            if self._meters.setdefault(name, Meter()).advances(progress, now_s):
+                self._advanced_s = now_s
+        if is_copying:
+            self._copied_s = now_s
+        # What follows a copy gets the whole timeout, however quiet the end of the copy was.
+        self.idle_s = now_s - (self._advanced_s if is_copying else max(self._advanced_s, self._copied_s))
+        self.limit_s = max(self._timeout_s, COPY_STALL_S) if is_copying else self._timeout_s
+
+    @property
+    def is_over(self) -> bool:
+        """Whether nothing has advanced within the limit."""
+        return self.idle_s > self.limit_s
+
+    @property
+    def failure(self) -> str:
+        """The beginning of the error when it is over."""
+        since = " of the last progress" if self._advanced_s > self._begun_s else ""
+        return f"not healthy within {self.limit_s:g} s{since}"
+
+    def describe(self, names: Iterable[str]) -> str:
+        """Return the pace of some members, then the time without progress and its limit."""
+        paces = "; ".join(filter(None, (self._meters[name].pace() for name in names if name in self._meters)))
+        return f"{paces}  {self.idle_s:.0f} s / {self.limit_s:.0f} s".lstrip()
+
+
+def size_words(size_bytes: float) -> str:
+    """Return a size with three digits or fewer before its unit."""
+    for unit in _UNITS:
+        if size_bytes < 1000 or unit == _UNITS[-1]:
+            return f"{size_bytes:.0f} {unit}" if unit == "B" or size_bytes >= 10 else f"{size_bytes:.1f} {unit}"
+        size_bytes /= 1000
+    raise AssertionError("the last unit takes every size")
+
+
+def time_words(seconds: float) -> str:
+    """Return a remaining time in seconds or minutes."""
+    return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"

@@ -1,0 +1,11 @@
+"""A command whose run time grows with the data, and whose output the operator needs."""
+
+from holdfast.host import commands
+from holdfast.host.activity import DATA_STALL
+from holdfast.runner.onhost.protocol import Data
+
+
+def answer(request: Data) -> Data:
+    """Run ``argv`` with the text ``stdin`` until it ends or stalls; return its exit code and output."""
+    result = commands.run(request["argv"], DATA_STALL, feed=request["stdin"])
+    return {"exit_code": result.exit_code, "stdout": result.stdout, "stderr": result.stderr}
