@@ -3,7 +3,7 @@
 import base64
 import json
 import zlib
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any
 
@@ -92,10 +92,16 @@ class Machine:
             "task": self._task,
             "state": self._state_kept,
             "storage": self._storage,
+            "data_command": self._data_command,
+            "disk_traffic": lambda _request: [{"event": "answer", "answer": {"disk_bytes": 0}}],
         }
         told = self.tells.get(request["ask"])
         events = [{"event": "answer", "answer": told}] if told else asked[request["ask"]](request)
         return Output(0, "".join(json.dumps(event) + "\n" for event in events))
+
+    def _data_command(self, request: Data) -> list[Data]:
+        output = self.answer(tuple(request["argv"]), request["stdin"].encode())
+        return [{"event": "answer", "answer": asdict(output)}]
 
     def _look(self, request: Data) -> list[Data]:
         states = {part["key"]: self._state(part) for part in request["parts"]}
