@@ -212,6 +212,19 @@ def test_a_full_pass_takes_the_place_of_a_quick_one(
     assert Path(transfer.target, "new").exists()
 
 
+def test_a_name_that_a_server_cannot_be_asked_for_is_copied_all_the_same(
+    transfer: copying.Transfer, tmp_path: Path
+) -> None:
+    module = f"[app]\npath = {transfer.source}\n" + ("" if os.getuid() else "uid = 0\n")
+    (tmp_path / "rsyncd.conf").write_text(f"use chroot = no\nlog file = /dev/null\n{module}")
+    server = {"RSYNC_CONNECT_PROG": f"rsync --daemon --config={tmp_path}/rsyncd.conf"}
+    remote = replace(transfer, source="rsync://far/app/", environment=os.environ | server)
+    history = copying.copy_folder(remote, None)
+    Path(transfer.source, "both\\*").write_text("1")
+    copying.copy_folder(remote, history)
+    assert contents(Path(transfer.target)) == contents(Path(transfer.source))
+
+
 def test_a_quick_pass_does_not_follow_a_source_that_was_emptied(transfer: copying.Transfer) -> None:
     history, before = copying.copy_folder(transfer, None), contents(Path(transfer.target))
     commands.output(("find", transfer.source, "-type", "f", "-delete"), 10)

@@ -173,7 +173,8 @@ def copy(
 def copy_folder(transfer: Transfer, history: History | None) -> History | None:
     """Make a quick pass, or else a full one. Returns None if the next must be full. Raises Failed, OSError."""
     if history and history.allows_quick_pass() and (changes := _find_changes(transfer)):
-        with suppress(IncompleteError):
+        # A list of files can fail where a full pass does not, such as for a name with a backslash and a wildcard.
+        with suppress(RsyncError):
             # Again what the last pass has updated: the search misses a change within two seconds of another.
             copied = _copy_only(transfer, replace(changes, updated=changes.updated | history.updated))
             return replace(history, updated=copied.updated) if copied else None
