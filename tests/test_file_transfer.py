@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import tarfile
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -37,9 +38,9 @@ def import_files(old: Path, live: Path, *, publishes: bool = True) -> list[str]:
 
     async def run(tree: FileTree) -> list[str]:
         changed = await transfer.changed_files(wire, place, tree)
-        await transfer.send(wire, place, changed, lambda _done_bytes: None)
+        await transfer.deliver(wire, place, changed, transfer.Reporter(lambda *_: nullcontext(print), print))
         if publishes:
-            await transfer.publish(wire, place, tree, changed)
+            assert await transfer.publish(wire, place, tree, changed) == tree.size
         return list(changed.sizes)
 
     with on_disk(examine(old, live.name), live.parent / "scratch") as tree:

@@ -13,6 +13,7 @@ import pytest
 
 from holdfast.components.restic.readings import read_files
 from holdfast.components.restic.service import (
+    placing,
     progress,
     pruning,
     receipts,
@@ -281,17 +282,17 @@ def test_the_backups_of_a_host_that_stood_in_expire_behind_those_of_the_first_on
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as a folder's owner")
 def test_files_are_not_called_restored_when_the_process_that_moves_them_is_killed(tmp_path: Path) -> None:
     with pytest.raises(Failed, match="was killed"):
-        restoring.as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
+        placing.as_owner(tmp_path.stat(), tmp_path, lambda: os.kill(os.getpid(), signal.SIGKILL))
 
 
 @WITH_RESTIC
 def test_files_that_do_not_fit_are_refused(uploads: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (place,) = settings.settings().places
     write(tmp_path / "restoring-killed", half="1")
-    monkeypatch.setattr(restoring, "ROOT", tmp_path)
+    monkeypatch.setattr(placing, "ROOT", tmp_path)
     monkeypatch.setattr(disks, "ROOM_MIB", shutil.disk_usage(uploads).total // disks.MIB)
     with pytest.raises(Failed, match="make room"):
-        restoring.put_back(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
+        placing.put_back(place, ("restore", f"latest:{uploads}"), uploads, ("--delete",), uploads.stat())
     assert (read(uploads), (tmp_path / "restoring-killed").exists()) == ({"new": "2"}, False)
 
 

@@ -12,7 +12,7 @@ from holdfast.components.base.service import reserve
 from holdfast.components.pki.service import renew
 from holdfast.components.postgres.service import restored_copy
 from holdfast.components.prometheus.service import members
-from holdfast.components.restic.service import restoring
+from holdfast.components.restic.service import placing
 from holdfast.host import files
 from holdfast.host.errors import Failed
 from holdfast.model.templates import render
@@ -125,7 +125,7 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     (own / "gone").write_text("newer")
     subprocess.run(["chown", "-hR", f"{NOBODY}:{NOBODY}", own, fresh], check=True)
     let_everybody_in(tmp_path)
-    restoring.as_owner(own.lstat(), fresh, lambda: restoring.move_in(own, [str(own / "gone")], missing=False))
+    placing.as_owner(own.lstat(), fresh, lambda: placing.move_in(own, [str(own / "gone")], missing=False))
     assert secret(own) == before
     assert (own / "sub/shadow").read_text() == "of the backup"
     assert (own / "link").readlink() == Path("sub")
@@ -133,12 +133,19 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
     # Only what is missing: what is there stays, whatever it is.
     (fresh / "sub").mkdir(exist_ok=True)
     (fresh / "sub/shadow").write_text("once more")
-    restoring.as_owner(own.lstat(), fresh, lambda: restoring.move_in(own, [], missing=True))
+    placing.as_owner(own.lstat(), fresh, lambda: placing.move_in(own, [], missing=True))
     assert (own / "sub/shadow").read_text() == "of the backup"
     with pytest.raises(Failed, match="PermissionError"):
-        restoring.as_owner(own.lstat(), fresh, lambda: restoring.clear(tmp_path / "etc"))
+        placing.as_owner(own.lstat(), fresh, lambda: placing.clear(tmp_path / "etc"))
 
 
 def test_a_restore_brings_what_differs_and_no_more() -> None:
     found = [("/a", "restored"), ("/a/old", "unchanged"), ("/a/new [1]\n", "restored"), ("/empty", "restored")]
-    assert restoring.wanted([{"item": item, "action": action} for item, action in found]) == ["/a/new??1??", "/empty"]
+    assert placing.wanted([{"item": item, "action": action} for item, action in found]) == ["/a/new??1??", "/empty"]
+
+
+@pytest.mark.parametrize(("unchanged", "patterns"), [([], ["/*"]), (["/2026/02/old"], ["/2026/01"])])
+def test_one_pattern_restores_a_whole_directory(unchanged: list[str], patterns: list[str]) -> None:
+    found = [{"item": item, "action": "unchanged"} for item in unchanged]
+    found += [{"item": f"/2026/01/{number}", "action": "restored"} for number in range(5)]
+    assert placing.wanted([*found, {"item": "/2026", "action": "restored"}]) == patterns

@@ -16,7 +16,7 @@ RENAMES_ITSELF = {
     "model/templates.py": "a cache that checks what it reads, of a part that may not import `host`",
     "runner/onhost/switch.py": "a program that has nothing of ours beside it, in a folder on tmpfs",
     "components/base/service/put_aside.py": "damaged data, perhaps to another disk; what comes back goes again",
-    "components/restic/service/restoring.py": "thousands of files, perhaps to another disk, flushed once at the end",
+    "components/restic/service/placing.py": "thousands of files, perhaps to another disk, flushed once at the end",
     "moving/service/publish.py": "thousands of files, flushed before and after; it has nothing of ours beside it",
     "lab/": "machines that are thrown away",
     "soak/till/till.py": "it uploads as carelessly as most applications do",

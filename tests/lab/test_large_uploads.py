@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from holdfast.host.waiting import wait_until
-from holdfast.moving.uploads import INCOMING
 from lab.cluster import LabCluster, own_cluster
 from lab.disks import contents
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-FOLDER = "/var/lib/app/uploads"
+FOLDER, BRICK = "/var/lib/app/uploads", "/var/lib/files/uploads/app"
+WORKSPACE = "/var/lib/files/uploads/.glusterfs/holdfast-load"
 SPEC = """\
 name: large
 hosts: {a: 10.149.0.11, b: 10.149.0.12, c: 10.149.0.13}
@@ -24,6 +24,7 @@ layers:
   edge: {vip: 10.149.0.100, max_body_size: 64m}
   app: {source: upload_site, php: ., files: [uploads]}
   uploads: {kind: files}
+  backup: {to: [{hosts: [c]}]}
 """
 
 
@@ -44,6 +45,10 @@ def digest(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()
 
 
+def digests(root: Path) -> dict[str, str]:
+    return {str(path.relative_to(root)): digest(path) for path in root.rglob("*") if path.is_file()}
+
+
 def test_an_upload_of_50_mb_survives_a_power_cut_of_all_servers(site: LabCluster, tmp_path: Path) -> None:
     (video := tmp_path / "video.mp4").write_bytes(os.urandom(50_000_000))
     assert upload(site, video) == "201"
@@ -62,25 +67,62 @@ def test_a_failed_write_fails_the_upload(site: LabCluster, tmp_path: Path) -> No
 
 
 def test_an_interrupted_import_continues(site: LabCluster, tmp_path: Path) -> None:
-    for number in range(600):
-        (tmp_path / f"{number}.jpg").write_bytes(os.urandom(2000))
+    for number in range(1500):
+        (folder := tmp_path / f"{number % 3}/{number % 7}").mkdir(parents=True, exist_ok=True)
+        (folder / f"{number}.jpg").write_bytes(os.urandom(2000))
     site.inside("a", "touch", f"{FOLDER}/present")
     command = ("import", "--files", str(tmp_path), "--replace", "-y")
-
-    def staged() -> set[str]:
-        find = ("find", f"{FOLDER}/{INCOMING}", "-type", "f", "-size", "2000c", "-printf", "%i\\n")
-        return set(site.inside("a", *find, check=False).split())
 
     # A test run in the background ignores SIGINT, and the command would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with site.running(*command) as process:
-        wait_until("some files to arrive", lambda: len(staged()) > 100, 120)
+        wait_until("the bulk load to begin", lambda: "tree" in site.inside("b", "ls", WORKSPACE, check=False), 120, 0)
         process.send_signal(signal.SIGINT)
         assert "run the same command to continue" in process.communicate(timeout=30)[1]
     assert "present" in site.inside("b", "ls", f"{FOLDER}/")
-    inodes = staged()
+    wait_until("the bulk load to end", lambda: not site.inside("a", "pgrep", "-f", "gluster-brick", check=False), 60)
 
-    site.holdfast(*command)
-    assert contents(site, "b", FOLDER) == {path.name: digest(path) for path in tmp_path.iterdir()}
-    assert inodes <= set(site.inside("a", "find", f"{FOLDER}/", "-printf", "%i\\n").split())
-    assert "0 of 600 files" in site.holdfast(*command).stderr
+    assert "one by one" not in site.holdfast(*command).stderr
+    assert contents(site, "b", FOLDER) == digests(tmp_path)
+    assert "0 of 1,500 files" in site.holdfast(*command).stderr
+    assert not site.inside("a", "ls", "/var/lib/holdfast-import")
+
+
+def test_loaded_files_are_durable_and_heal_like_any_other(site: LabCluster, tmp_path: Path) -> None:
+    for number in range(200):
+        (folder := tmp_path / f"new/{number % 5}").mkdir(parents=True, exist_ok=True)
+        (folder / str(number)).write_bytes(os.urandom(20_000))
+    assert "one by one" not in site.holdfast("import", "--files", str(tmp_path), "--replace", "-y").stderr
+    site.lab.power_off(*site.hosts)
+    site.lab.power_on("a", "b")
+    changes = "echo more >> new/0/0; mv new/1 moved; rm -r new/2; echo added > new/3/added; chmod 600 new/4/4"
+    subprocess.run(("sh", "-ec", changes), cwd=tmp_path, check=True)
+    wait_until("the folder", lambda: "new" in site.inside("b", "ls", f"{FOLDER}/", check=False), 180)
+    site.inside("b", "sh", "-ec", f"cd {FOLDER}; {changes}")
+    site.lab.power_on("c")
+    site.ready()
+
+    expected = digests(tmp_path)
+    wait_until("self-heal", lambda: all(contents(site, host, BRICK) == expected for host in site.hosts), 120)
+    assert "S" in site.inside("c", "lsattr", f"{BRICK}/new/3/3").split()[0]
+    assert contents(site, "c", FOLDER) == expected
+
+
+def test_a_restore_loads_what_is_missing_and_removes_what_is_new(site: LabCluster) -> None:
+    site.holdfast("backup", "run", "-y")
+    before = contents(site, "b", FOLDER)
+    site.inside("b", "sh", "-ec", f"cd {FOLDER}; rm -r new/0 new/3/3; echo spoiled > new/4/9; touch unwanted")
+    site.holdfast("restore", "--layer", "app", "--latest", "-y")
+    assert all(contents(site, host, BRICK) == before for host in site.hosts)
+    # The engine records the parent of each file that it creates itself.
+    names = site.inside("b", "python3", "-c", f"import os; print(os.listxattr('{BRICK}/new/0/5'))")
+    assert "gfid2path" not in names
+
+
+def test_without_one_brick_an_import_goes_through_the_mount(site: LabCluster, tmp_path: Path) -> None:
+    (tmp_path / "photo.jpg").write_bytes(os.urandom(2000))
+    site.inside("c", "systemctl", "stop", "holdfast-files-witness.socket")
+    stderr = site.holdfast("import", "--files", str(tmp_path), "--replace", "-y").stderr
+    assert "one by one" in stderr
+    assert "host c" in stderr
+    assert contents(site, "b", FOLDER) == digests(tmp_path)

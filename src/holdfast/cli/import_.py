@@ -52,8 +52,8 @@ from holdfast.moving.uploads import (
     Size,
     UploadFolder,
     count,
+    distinct_folders,
     examine,
-    look,
     on_disk,
     spread,
     upload_folders,
@@ -332,8 +332,8 @@ async def _look(cluster: Cluster, data: Data | None, files: Sequence[Files]) -> 
         # Space first: looking writes a mark, which a full disk would refuse with a less helpful error.
         await transfer.require_space(fleet, [(place, one.tree) for one in files for place in one.places])
         for one in files:
-            for place, size in (await look(fleet, one.places)).items():
-                if size.files:
+            for place in await distinct_folders(fleet, one.places):
+                if (size := await count(fleet.wires[place.member.host], place)).files:
                     folders.append(f"folder {place.folder} on {place.member.host} has {counted(size.files, 'file')}")
     return Present(tables, tuple(folders), tuple(lacking))
 
@@ -350,14 +350,12 @@ async def _bring_data(cluster: Cluster, data: Data, replace: bool, trial: bool =
 async def _bring_files(cluster: Cluster, files: Files, arrived: Arrived) -> None:
     async with cluster.undisturbed(COMMAND) as fleet:
         begun_s, size = time.monotonic(), files.tree.size
-        for place in await look(fleet, files.places):
+        for place in await distinct_folders(fleet, files.places):
             wire, where = fleet.wires[place.member.host], f"in {place.folder} on {place.member.host}"
             changed = await transfer.changed_files(wire, place, files.tree)
             say(f"{changed.size.files:,} of {counted(size.files, 'file')} are new or changed {where}")
-            with _pace(f"files to {place.member.host}", changed.size.size_bytes) as on_progress:
-                await transfer.send(wire, place, changed, on_progress)
-            await transfer.publish(wire, place, files.tree, changed)
-            arrived.files[where] = size, await count(fleet, place)
+            await transfer.deliver(wire, place, changed, transfer.Reporter(_pace, say))
+            arrived.files[where] = size, await transfer.publish(wire, place, files.tree, changed)
         arrived.files_s += time.monotonic() - begun_s
 
 

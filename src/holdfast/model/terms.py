@@ -215,6 +215,10 @@ class SharedFolderTerms(Terms):
 
     Where it is, and who owns what in it: see `model/folders.py`.
 
+    ``bulk_load``: root's command that copies many files faster than the mount does. Its arguments are a local
+    directory that only root can change, and a new name at the top of an application's folder. It prints the bytes
+    copied so far. If it fails, that name does not exist, and the caller copies through the mount.
+
     ``local_copy``: a plain directory on this host's disk with the files that are ``mounted``, if it has one. It is
     far quicker to walk, and only for reading. Its inodes, link counts and times are its own. It has every change that
     was acknowledged before the command ``is_current``, which root runs, if that succeeds.
@@ -222,6 +226,7 @@ class SharedFolderTerms(Terms):
 
     kind: ClassVar[str] = "shared-folder"
     unit: str
+    bulk_load: tuple[str, ...] = ()
     local_copy: str = ""
     mounted: str = ""
     is_current: tuple[str, ...] = ()

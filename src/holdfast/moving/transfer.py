@@ -2,6 +2,9 @@
 
 Only files whose size or time differs are sent. They wait in a hidden folder, where an interrupted import finds them
 again, and `service/publish.py` puts them in place when all have arrived.
+
+Creating files in a shared folder is slow. So those for one are first sent to a *spool* on the host's own disk, and a
+bulk load makes the hidden folder from that.
 """
 
 import asyncio
@@ -11,14 +14,15 @@ import re
 import shutil
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from contextlib import aclosing, suppress
+from contextlib import AbstractContextManager, aclosing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
 
 from holdfast.model.errors import UsageError
 from holdfast.model.templates import program
 from holdfast.moving.source import PIECE_BYTES
-from holdfast.moving.uploads import INCOMING, FileTree, UploadFolder, room_bytes
+from holdfast.moving.uploads import INCOMING, FileTree, Size, UploadFolder, free_bytes
 from holdfast.runner.errors import RunError
 from holdfast.runner.fleet import Fleet
 from holdfast.wire.base import Wire, WireError, once
@@ -26,11 +30,23 @@ from holdfast.wire.base import Wire, WireError, once
 # In a shared folder each file waits for several round trips and disks. sshd allows a connection ten sessions.
 MAX_STREAMS, FILES_PER_STREAM = 6, 50
 STALL_TIMEOUT_S = 300
+SLOW_WAY = "the files are copied one by one, which is slower"
 # rsync's remote shell. It sends the server's command line over an inherited socket, then connects rsync to that.
 _REMOTE_SHELL = 'link=$0; shift; printf "%s\\n" "$*" >&"$link"; cat <&0 >&"$link" & exec cat <&"$link"'
 # A line of --itemize-changes about a file: whether it is sent, and its name.
 _ITEM = re.compile(rb"([<.])f.{7,9} \| (.*)\n")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")
+
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """How a transfer informs the operator.
+
+    ``progress`` takes the name of a phase and its size in bytes, and yields a function for the bytes done so far.
+    """
+
+    progress: Callable[[str, int], AbstractContextManager[Callable[[int], None]]]
+    notice: Callable[[str], None]
 
 
 def require_program() -> None:
@@ -54,24 +70,61 @@ async def require_space(fleet: Fleet, imports: Sequence[tuple[UploadFolder, File
     for host, wire in fleet.wires.items():
         on_host = [(place, tree) for place, tree in imports if place.member.host == host]
         needed_bytes = sum(tree.size.size_bytes for _, tree in on_host)
-        free_bytes = min([await room_bytes(fleet, place) for place, _ in on_host], default=0)
-        if needed_bytes > free_bytes:
+        available_bytes = min([await free_bytes(wire, place) for place, _ in on_host], default=0)
+        if needed_bytes > available_bytes:
             needed_bytes = sum([(await changed_files(wire, place, tree)).size.size_bytes for place, tree in on_host])
-        if needed_bytes > free_bytes:
+        if needed_bytes > available_bytes:
             raise RunError(
-                f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for {free_bytes / 1e6:,.0f} "
-                "MB beside its present ones; nothing was changed. Make room on that disk, or get a larger one"
+                f"the new files have {needed_bytes / 1e6:,.0f} MB, and {host} has room for "
+                f"{available_bytes / 1e6:,.0f} MB beside its present ones; nothing was changed. Make room on that "
+                "disk, or get a larger one"
             )
 
 
-async def send(wire: Wire, place: UploadFolder, tree: FileTree, on_progress: Callable[[int], None]) -> None:
+async def deliver(wire: Wire, place: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
+    """Bring files into the folder for incoming files, by a bulk load if that is possible. Raises WireError."""
+    if place.bulk_load:
+        spool_path = f"{place.bulk_load.spool}/{Path(place.bulk_load.target).name}"
+        # What an interrupted import has left in the folder itself is continued there.
+        is_fresh = (await wire.run(place.inside(("test", "-e", INCOMING)))).exit_code != 0
+        is_loaded = is_fresh and tree.sizes and await _bulk_load(wire, place, spool_path, tree, reporter)
+        await _run_to_end(wire, ("rm", "-rf", spool_path))
+        if is_loaded:
+            return
+    await send(wire, place, tree, reporter)
+
+
+async def _bulk_load(wire: Wire, place: UploadFolder, spool_path: str, tree: FileTree, reporter: Reporter) -> bool:
+    """Send files to the spool, and load them from there. Returns False, and says why, if that is not possible."""
+    assert place.bulk_load
+    await _run_to_end(wire, ("install", "-d", "-m", "700", place.bulk_load.spool, spool_path))
+    spool = UploadFolder(place.member, ".", lambda argv: ("env", f"STATE_DIRECTORY={spool_path}", *argv))
+    # The spool and this host's copy of the shared folder may be on one disk.
+    if await free_bytes(wire, spool) < 2 * tree.size.size_bytes:
+        reporter.notice(f"{SLOW_WAY}: {place.member.host} has no space for a temporary copy")
+        return False
+    await send(wire, spool, tree, reporter)
+    argv = (*place.bulk_load.command, f"{spool_path}/{INCOMING}", f"{place.bulk_load.target}/{INCOMING}")
+    try:
+        with reporter.progress("files to the shared folder", tree.size.size_bytes) as on_progress:
+            async for line in wire.lines(argv, once(b"")):
+                on_progress(int(line))
+    except WireError as error:
+        if wire.is_lost():
+            raise
+        reporter.notice(f"{SLOW_WAY}: {error}")
+        return False
+    return True
+
+
+async def send(wire: Wire, place: UploadFolder, tree: FileTree, reporter: Reporter) -> None:
     """Copy files into the folder for incoming files, except those that an earlier run has copied.
 
-    ``on_progress`` gets the bytes that are done. Raises WireError.
+    Raises WireError.
     """
     names, done_bytes = list(tree.sizes), 0
 
-    async def copy(share: Sequence[str]) -> None:
+    async def copy(share: Sequence[str], on_progress: Callable[[int], None]) -> None:
         nonlocal done_bytes
         # --inplace saves a rename. An unfinished file has the wrong time, so the next run continues it.
         async with aclosing(_rsync(wire, place, tree.root, share, f"{INCOMING}/", "--inplace")) as items:
@@ -79,21 +132,32 @@ async def send(wire: Wire, place: UploadFolder, tree: FileTree, on_progress: Cal
                 done_bytes += tree.sizes.get(name, 0)
                 on_progress(done_bytes)
 
-    share_length = max(FILES_PER_STREAM, len(names) // MAX_STREAMS + 1)
+    # Of two rsyncs that create it at the same time, one fails.
+    await _run_to_end(wire, place.inside(("mkdir", "-p", INCOMING)))
+    stream_count = MAX_STREAMS if place.is_shared else 1
+    share_length = max(FILES_PER_STREAM, len(names) // stream_count + 1)
     try:
-        async with asyncio.TaskGroup() as streams:
-            for start in range(0, len(names), share_length):
-                streams.create_task(copy(names[start : start + share_length]))
+        with reporter.progress(f"files to {place.member.host}", tree.size.size_bytes) as on_progress:
+            async with asyncio.TaskGroup() as streams:
+                for start in range(0, len(names), share_length):
+                    streams.create_task(copy(names[start : start + share_length], on_progress))
     except* WireError as failures:
         raise failures.exceptions[0] from None
 
 
-async def publish(wire: Wire, place: UploadFolder, wanted: FileTree, sent: FileTree) -> None:
-    """Put the ``sent`` files in place, and delete all that are not ``wanted``. Raises WireError."""
+async def publish(wire: Wire, place: UploadFolder, wanted: FileTree, sent: FileTree) -> Size:
+    """Put the ``sent`` files in place, and delete all that are not ``wanted``.
+
+    Returns what the folder has then. Raises WireError.
+    """
     argv = place.inside(("python3", "-I", "-c", program("holdfast.moving", "publish"), INCOMING))
     lists = {"wanted": list(wanted.sizes), "sent": list(sent.sizes)}
-    async for _ in wire.lines(argv, once(json.dumps(lists).encode())):
-        pass
+    return Size(*map(int, (await _run_to_end(wire, argv, json.dumps(lists).encode())).split()))
+
+
+async def _run_to_end(wire: Wire, argv: Sequence[str], stdin: bytes = b"") -> str:
+    """Return the output of a command, however long it takes. Raises WireError."""
+    return "\n".join([line async for line in wire.lines(argv, once(stdin))])
 
 
 async def _rsync(

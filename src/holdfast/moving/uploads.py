@@ -17,13 +17,16 @@ from holdfast.design.design import Design
 from holdfast.host import files
 from holdfast.model.dump import DumpError
 from holdfast.model.errors import UsageError
+from holdfast.model.folders import shared
 from holdfast.model.member import Member
 from holdfast.model.spec import SiteOptions
+from holdfast.model.terms import SharedFolderTerms
 from holdfast.model.thresholds import UPLOADS_REFUSED_PERCENT
 from holdfast.moving.source import DAMAGED, PIECE_BYTES, ZIP_MAGIC, open_zip, unpacked
+from holdfast.runner.agent import run_data_command
 from holdfast.runner.fleet import Fleet
 from holdfast.runner.vault import private_folder
-from holdfast.wire.base import WireError
+from holdfast.wire.base import Wire, WireError
 
 # Hears the name of what is neither a file nor a folder.
 Skip = Callable[[str], None]
@@ -39,10 +42,11 @@ INCOMING = ".import-new"
 _COUNT = """find . -path './.import-*' -prune -o -type f ! -name .released -printf '%s\\n' |
     awk '{ files++; bytes += $1 } END { printf "%.0f %.0f\\n", files, bytes }'
 """
-# A host that sees the mark of another one has the same folder, and need not count it.
-_LOOK = f"""for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
+# A host that sees the mark of another one has the same folder, and prints nothing.
+_MARK = """for mark in ".import-$1-"*; do [ ! -e "$mark" ] || exit 0; done
 mkdir ".import-$1-$2"
-{_COUNT}"""
+echo marked
+"""
 # Used, available and already staged (KiB).
 _ROOM = f"""df -Pk . | awk 'END {{ print $3, $4 }}'
 du -sk {INCOMING} 2> /dev/null | awk '{{ kb = $1 }} END {{ print kb + 0 }}'
@@ -100,6 +104,18 @@ class FileTree:
 
 
 @dataclass(frozen=True, slots=True)
+class BulkLoad:
+    """The fast way into a shared folder.
+
+    ``command``: see `SharedFolderTerms`. ``target``: the folder's path. ``spool``: where files wait on the host.
+    """
+
+    command: tuple[str, ...]
+    target: str
+    spool: str = "/var/lib/holdfast-import"
+
+
+@dataclass(frozen=True, slots=True)
 class UploadFolder:
     """A folder of an application on one of its hosts, and how a host's program is run there as the application."""
 
@@ -107,6 +123,7 @@ class UploadFolder:
     folder: str
     command: Callable[[tuple[str, ...]], tuple[str, ...]]
     is_shared: bool = False
+    bulk_load: BulkLoad | None = None
 
     def inside(self, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command that runs a program of the system, never one of the release, in the folder."""
@@ -133,8 +150,10 @@ def upload_folders(design: Design, application: str, folder: str) -> tuple[Uploa
     def place(member: Member) -> UploadFolder:
         make, context = component.releases.host_command, design.contexts[member]
         name = folder or likely[0]
-        is_shared = name in options.shared_files(context.spec)
-        return UploadFolder(member, name, lambda words: make(context, words) if make else words, is_shared)
+        path = shared(context.spec, context.layer).get(name, "")
+        loaders = [binding.offer.terms.bulk_load for binding in context.bound(SharedFolderTerms)]
+        bulk_load = BulkLoad(loaders[0], path) if path and loaders else None
+        return UploadFolder(member, name, lambda argv: make(context, argv) if make else argv, bool(path), bulk_load)
 
     return tuple(place(member) for member in design.of(design.serving(application)))
 
@@ -321,42 +340,38 @@ def _unpack(upload: Upload, path: Path) -> int:
     return upload.size_bytes
 
 
-async def look(fleet: Fleet, places: tuple[UploadFolder, ...]) -> dict[UploadFolder, Size]:
-    """Return what is there, by place; hosts that share a folder have one place. Raises WireError."""
-    mark, found = secrets.token_hex(8), dict[UploadFolder, Size]()
+async def distinct_folders(fleet: Fleet, places: tuple[UploadFolder, ...]) -> list[UploadFolder]:
+    """Return the places, but only one of those that share a folder. Raises WireError."""
+    mark, distinct = secrets.token_hex(8), list[UploadFolder]()
     for place in places:
         if place.member.host not in fleet.wires:
             raise WireError(f"{fleet.unreachable[place.member.host]}: its files would be missing there")
     try:
         for place in places:
-            if size := await _run(fleet, place, place.run(_LOOK, mark)):
-                found[place] = _size(size)
+            if await _run(fleet.wires[place.member.host], place, _MARK, mark):
+                distinct.append(place)
     finally:
-        for place in found:
-            await _run(fleet, place, place.run(_CLEAN, mark))
-    return found
+        for place in distinct:
+            await _run(fleet.wires[place.member.host], place, _CLEAN, mark)
+    return distinct
 
 
-async def room_bytes(fleet: Fleet, place: UploadFolder) -> int:
+async def free_bytes(wire: Wire, place: UploadFolder) -> int:
     """Return how much an import may put beside the files that are there. Raises WireError."""
-    used, available, staged = (1024 * int(kb) for kb in (await _run(fleet, place, place.run(_ROOM))).split())
+    used, available, staged = (1024 * int(kb) for kb in (await _run(wire, place, _ROOM)).split())
     # A shared folder does not count the databases' reserve as available.
     reserve = 0 if place.is_shared else (used + available) * (100 - UPLOADS_REFUSED_PERCENT) // 100
     return max(0, available + staged - reserve)
 
 
-async def count(fleet: Fleet, place: UploadFolder) -> Size:
+async def count(wire: Wire, place: UploadFolder) -> Size:
     """Return what a folder has. Raises WireError."""
-    return _size(await _run(fleet, place, place.run(_COUNT)))
+    return Size(*map(int, (await _run(wire, place, _COUNT)).split()))
 
 
-async def _run(fleet: Fleet, place: UploadFolder, argv: tuple[str, ...]) -> str:
-    done = await fleet.wires[place.member.host].run(argv, timeout_s=600)
-    if done.exit_code:
-        words = " / ".join(done.stderr.strip().splitlines()[-3:])
-        raise WireError(f"{place.member.host}: folder {place.folder} of the application cannot be read: {words}")
-    return done.stdout
-
-
-def _size(text: str) -> Size:
-    return Size(*map(int, text.split()))
+async def _run(wire: Wire, place: UploadFolder, script: str, mark: str = "") -> str:
+    result = await run_data_command(wire, place.run(script, mark))
+    if result.exit_code:
+        reason = " / ".join(result.stderr.strip().splitlines()[-3:])
+        raise WireError(f"{place.member.host}: folder {place.folder} of the application cannot be read: {reason}")
+    return result.stdout

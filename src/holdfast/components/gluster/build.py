@@ -40,6 +40,7 @@ PACKAGE = "gluster_tool"
 MODULES = (
     *("__init__", "facts", "durability", "healing", "identity", "relay", "volume"),
     *("handles", "preserving", "comparison", "scrubbing", "entries", "witness", "staleness", "admission"),
+    *("receiving", "loading"),
     *("currency", "glusterd", "rebuilding", "brick", "status", "survivor", "__main__"),
 )
 PROGRAM, IS_DUE = f"{LIBRARY}/gluster-tool", f"{LIBRARY}/gluster-is-due"
@@ -103,9 +104,12 @@ def declare(_spec: Spec, layer: Layer, host: Host) -> Declaration:
     """Offers the mounted folder to applications on the same host; its servers talk to all members."""
     keeps = host.name in layer.hosts
     ports = (PORT, BRICK_PORT, WITNESS_PORT) if keeps else ()
-    with_brick = SharedFolderTerms(MOUNT, f"{BRICKS}/{layer.name}", mounted(layer.name), (BRICK_PROGRAM, "current"))
+    terms = SharedFolderTerms(MOUNT, bulk_load=(BRICK_PROGRAM, "load"))
+    if keeps:
+        brick, is_current = f"{BRICKS}/{layer.name}", (BRICK_PROGRAM, "current")
+        terms = replace(terms, local_copy=brick, mounted=mounted(layer.name), is_current=is_current)
     return Declaration(
-        offers=(Offer(with_brick if keeps else SharedFolderTerms(MOUNT), PORT),),
+        offers=(Offer(terms, PORT),),
         peers=tuple(Peer(port, "shared files") for port in ports),
         identities=(PURPOSE,),
     )
@@ -127,6 +131,8 @@ def build(context: Context) -> tuple[Part, ...]:
         replace(facts, unit=SERVER, effect=Effect.RELOAD) if keeps else facts,
         *package(__package__, PACKAGE, MODULES),
         launcher("gluster-tool", f"{PACKAGE} "),
+        launcher("gluster-brick", f"{PACKAGE}.brick "),
+        *_credentials(),
         *(_server() if keeps else ()),
         *_mount(context),
         *(_steps(context) if keeps else ()),
@@ -164,7 +170,6 @@ def _server() -> Iterator[Part]:
     yield Package("glusterfs-server", SERVER)
     yield Package("iproute2")
     yield Directory(BRICKS)
-    yield launcher("gluster-brick", f"{PACKAGE}.brick ")
     yield from _witness()
     settings = render(__package__, "glusterd.vol.j2", port=PORT, copy_port=BRICK_PORT, run=RUN)
     yield File("/etc/glusterfs/glusterd.vol", settings, unit=SERVER, effect=Effect.RESTART)
@@ -182,8 +187,8 @@ def _server() -> Iterator[Part]:
         yield File(f"{HOOKS}/{when}/S50holdfast", f"#!/bin/sh\nexec {PROGRAM} {words}\n", mode=0o755)
     scrub = render(__package__, "scrub.service.j2", program=PROGRAM, server=SERVER, mount=MOUNT)
     yield File(f"{UNITS}/{SCRUB}", scrub)
-    # As its TimeoutStartSec: the brick is compared with the others first.
-    yield Unit(SERVER, timeout_s=3600.0)
+    # The brick is compared with the others first.
+    yield Unit(SERVER, timeout_s=3600.0, loads_data=True)
     timer = f"{UPKEEP}.timer"
     yield File(IS_DUE, render(__package__, "is_due.sh.j2", upkeep=UPKEEP, run=RUN), mode=0o755)
     upkeep = render(__package__, "upkeep.service.j2", program=PROGRAM, server=SERVER, is_due=IS_DUE)
@@ -191,11 +196,15 @@ def _server() -> Iterator[Part]:
     yield from running_unit(timer, render(__package__, "upkeep.timer.j2"))
 
 
-def _witness() -> Iterator[Part]:
-    """Yield what answers other servers before their bricks start. It runs only while one asks."""
+def _credentials() -> Iterator[Part]:
+    """Yield the engine's certificates under the names that `host/peers.py` expects."""
     yield Directory(WITNESS_TLS)
     for name, kind in {"ca.crt": "ca", "host.crt": "pem", "host.key": "key"}.items():
         yield Link(f"{WITNESS_TLS}/{name}", f"/etc/ssl/glusterfs.{kind}")
+
+
+def _witness() -> Iterator[Part]:
+    """Yield what answers other servers before their bricks start, and takes bulk loads. It runs only on demand."""
     service = render(__package__, "witness@.service.j2", program=BRICK_PROGRAM, bricks=BRICKS)
     yield File(f"{UNITS}/{WITNESS}@.service", service)
     yield from running_unit(f"{WITNESS}.socket", render(__package__, "witness.socket.j2", port=WITNESS_PORT))

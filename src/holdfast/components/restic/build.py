@@ -161,6 +161,7 @@ def _storage(each: Repository) -> Iterable[Part]:
 
 def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
     applications = (each.offer.terms for each in context.bound(KeptFilesTerms))
+    bulk_load = next((folder.offer.terms.bulk_load for folder in context.bound(SharedFolderTerms)), ())
     text = {
         "host": context.host.name,
         "days": retention_days(BackupOptions.of(context.layer).keep),
@@ -173,6 +174,7 @@ def _settings(context: Context, own: tuple[Endpoint, ...]) -> File:
                 "shared": each.shared,
                 "standby": each.standby,
                 "has_outsiders": has_outsiders(context.spec, context.layer, each.application),
+                "bulk_load": bulk_load,
             }
             for each in applications
         },

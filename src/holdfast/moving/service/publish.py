@@ -1,7 +1,7 @@
 """The last step of a file import: publish INCOMING, in the application's folder.
 
 Standard input is JSON: ``wanted``, the paths of all files of the import, and ``sent``, those that are in the folder
-INCOMING. Afterwards the current folder has the wanted files and no others.
+INCOMING. Afterwards the current folder has the wanted files and no others. Prints their number and bytes.
 """
 
 import json
@@ -30,10 +30,14 @@ def is_directory(path: Path) -> bool:
     return path.is_dir() and not path.is_symlink()
 
 
-def prune(root: Path, names: Collection[str]) -> None:
-    """Remove everything below ``root`` that is neither one of these files nor a directory above one."""
-    kept = {*names, *(str(parent) for name in names for parent in Path(name).parents)}
-    pending = [""]
+def prune(root: Path, names: Collection[str]) -> list[int]:
+    """Remove everything below ``root`` that is neither one of these files nor a directory above one.
+
+    Returns the sizes of the files that remain, in bytes.
+    """
+    folders = {name.rpartition("/")[0] for name in names}
+    kept = {*names, *folders, *(str(parent) for folder in folders for parent in Path(folder).parents)}
+    pending, sizes = [""], []
     while pending:
         prefix = pending.pop()
         for entry in list(os.scandir(root / prefix)):
@@ -44,6 +48,9 @@ def prune(root: Path, names: Collection[str]) -> None:
                 remove(root / name)
             elif entry.is_dir(follow_symlinks=False):
                 pending.append(f"{name}/")
+            elif entry.is_file(follow_symlinks=False):
+                sizes.append(entry.stat().st_size)
+    return sizes
 
 
 def merge(source: Path, target: Path) -> None:
@@ -76,7 +83,8 @@ def main(incoming: Path) -> None:
     flush()
     merge(incoming, Path())
     flush()
-    prune(Path(), lists["wanted"])
+    sizes = prune(Path(), lists["wanted"])
+    print(len(sizes), sum(sizes))
 
 
 if __name__ == "__main__":

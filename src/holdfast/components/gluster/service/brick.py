@@ -2,6 +2,7 @@
 
 gluster-brick admit          before this server's brick starts: compare it with the others
 gluster-brick witness        answer a server, at standard input, that compares its brick with this one
+gluster-brick load DIR NEW   copy a local directory into a shared folder, straight to all bricks
 gluster-brick current        succeed if this server's brick lacks nothing, and so may be read instead of the mount
 gluster-brick rebuild UNIT   replace this server's brick with a new copy from the others
 """
@@ -9,12 +10,15 @@ gluster-brick rebuild UNIT   replace this server's brick with a new copy from th
 # Not part of gluster-tool: probes start that all day, and would load TLS each time.
 
 import sys
+from pathlib import Path
 
 from holdfast.host.errors import Failed
 
 from .admission import admit
 from .currency import require_current
+from .loading import load
 from .rebuilding import rebuild
+from .receiving import discard_unfinished
 from .witness import serve
 
 
@@ -23,9 +27,12 @@ def main(*arguments: str) -> None:
     try:
         match arguments:
             case ("admit",):
+                discard_unfinished()
                 admit()
             case ("witness",):
                 serve()
+            case ("load", source, target):
+                load(Path(source), Path(target))
             case ("current",):
                 require_current()
             case ("rebuild", unit):

@@ -28,15 +28,15 @@ def make_synchronous(top: Path) -> None:
     if not needs_attribute(top):
         return
     top = top.resolve()
-    _add(str(top), SYNC)
+    add_flags(str(top), SYNC)
     for _, folders, names, descriptor in os.fwalk(top):
         if INTERNAL in folders and os.path.samestat(os.fstat(descriptor), top.stat()):
             # The journal has it on the disk with the next file; waiting for it too would only cost time.
             folders.remove(INTERNAL)
         for name in (*folders, *names):
-            _add(name, SYNC, descriptor)
+            add_flags(name, SYNC, descriptor)
     files.flush(top)
-    _add(str(top), COMPLETE)
+    add_flags(str(top), COMPLETE)
 
 
 def needs_attribute(top: Path) -> bool:
@@ -64,7 +64,7 @@ def _flags(descriptor: int) -> int:
     return int(struct.unpack("i", fcntl.ioctl(descriptor, GET_FLAGS, bytes(4)))[0])
 
 
-def _add(name: str, flags: int, folder: int | None = None) -> None:
+def add_flags(name: str, flags: int, folder: int | None = None) -> None:
     """Add flags to a file. Links, pipes and sockets have none, and a file may have been deleted meanwhile."""
     try:
         descriptor = os.open(name, _READ, dir_fd=folder)

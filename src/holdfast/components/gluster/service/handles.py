@@ -33,9 +33,18 @@ def restore(brick: Path) -> list[str]:
     for entry in found:
         with suppress(FileNotFoundError, FileExistsError):
             if handle := _missing_handle(brick, entry):
-                _link(entry, handle)
+                create(entry, handle, gfid_of(entry.parent))
                 restored.append(str(entry.relative_to(brick)))
     return restored
+
+
+def create(entry: Path, handle: Path, parent_gfid: str) -> None:
+    """Make a handle as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
+    handle.parent.mkdir(0o700, parents=True, exist_ok=True)
+    if stat.S_ISDIR(entry.lstat().st_mode):
+        handle.symlink_to(f"../../{_place(parent_gfid)}/{entry.name}")
+    else:
+        os.link(entry, handle, follow_symlinks=False)
 
 
 def remove(brick: Path, entry: Path) -> None:
@@ -94,12 +103,3 @@ def _missing_handle(brick: Path, entry: Path) -> Path | None:
 
 def _place(gfid: str) -> str:
     return f"{gfid[:2]}/{gfid[2:4]}/{gfid}"
-
-
-def _link(entry: Path, handle: Path) -> None:
-    """Do as `posix_handle_hard` and `posix_handle_soft` do: a directory can have no hard link."""
-    handle.parent.mkdir(0o700, parents=True, exist_ok=True)
-    if stat.S_ISDIR(entry.lstat().st_mode):
-        handle.symlink_to(f"../../{_place(gfid_of(entry.parent))}/{entry.name}")
-    else:
-        os.link(entry, handle, follow_symlinks=False)

@@ -14,6 +14,7 @@ from holdfast.host import files, peers
 from .entries import Entry, locate, read_entry, unless_gone, walk
 from .facts import brick_names, facts
 from .healing import Pending, mark_of, pending_heals
+from .receiving import Load, receive
 from .volume import has_brick, is_serving
 
 PORT, TLS = 24011, "/etc/glusterfs/tls"
@@ -30,6 +31,7 @@ class Request:
     host: str
     since: float | None = None
     lacks: Mapping[str, Pending] = field(default_factory=dict)
+    load: Load | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,9 @@ def serve() -> None:
 
 def _answer(link: socket.socket) -> None:
     request = next(peers.receive(Request, link, SILENCE_TIMEOUT_S, MAX_LINE_BYTES))
+    if request.load:
+        receive(link, request.load)
+        return
     brick, names = Path(facts().copy).resolve(), brick_names()
     if not has_brick() or not {request.host, facts().own} <= names.keys():
         peers.send(link, Line(witness=Witness("", "")))

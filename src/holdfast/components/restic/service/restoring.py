@@ -1,29 +1,26 @@
 """Restoring the files of an application: to a new server, or at an operator's command."""
 
-import json
 import math
 import os
-import re
-import shutil
-import stat
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path, PurePath
-from tempfile import TemporaryDirectory
-from typing import Any
 
-from holdfast.host import commands, disks
+from holdfast.host import commands
+from holdfast.host.activity import DATA_STALL
 from holdfast.host.errors import Failed
 from holdfast.host.files import flush
 from holdfast.host.waiting import polls
-from holdfast.model.backup_schedule import DATA_TIMEOUT_S, DAY_S, utc
+from holdfast.model.backup_schedule import DAY_S, utc
 
 from .backups import back_up, differ, start_upkeep, without_links
+from .placing import NoSpaceError, differences, put_back
 from .progress import ROOT, interrupted, mark, progress, record
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
-from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, run, snapshots
+from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, snapshots
 from .settings import Application, Repository, in_folder, settings
 
 PROGRAM = "/usr/local/lib/holdfast/restic-files"
@@ -31,10 +28,6 @@ PROGRAM = "/usr/local/lib/holdfast/restic-files"
 SILENT_TIMEOUT_S = 20.0
 # For so long, a restore that is given again leaves the state that --undo returns to as it is.
 REPEATED_WITHIN_S = DAY_S
-# Begins the name of the folder where files wait until they are moved into place.
-BESIDE = "restoring-"
-# A line of restic's JSON about one file.
-Difference = dict[str, Any]
 # A backup, and the folders that are restored from it.
 Part = tuple[Repository, Snapshot, Application]
 
@@ -263,134 +256,21 @@ def restore_folders(
             found = differences(repository, *what, "--target", folder, *how)
             count = sum(not os.path.lexists(folder + item) for item in {each["item"] for each in found})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
+        bulk_load = own.bulk_load if folder in own.shared else ()
         if state.exists() and (owner := state.lstat()).st_uid:
-            put_back(repository, what, Path(folder), how, owner)
+            put_back(repository, what, Path(folder), how, owner, bulk_load)
             continue
-        # The application has never run here, but writes to a shared folder from other hosts. In place all the same:
-        # a new server may have no room for the whole folder beside it.
+        # The application has never run here, but writes to a shared folder from other hosts.
+        if bulk_load:
+            with suppress(NoSpaceError):
+                put_back(repository, what, Path(folder), how, Path(folder).stat(), bulk_load)
+                continue
+        # In place: a new server may have no room for the whole folder beside it.
         Path(folder).mkdir(parents=True, exist_ok=True)
         restic(repository, *what, "--quiet", "--target", folder, *how, by=without_links(own))
         # A new server may have given the user another number. Before its first start there is none:
         # systemd gives it the whole folder then.
-        commands.run((*without_links(own), "chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_TIMEOUT_S)
+        commands.run((*without_links(own), "chown", "-hR", f"{own.user}:{own.user}", "--", folder), DATA_STALL)
     # Before any record says that they are back.
     flush(*map(Path, own.folders))
     return notes
-
-
-def put_back(
-    repository: Repository, what: tuple[str, ...], folder: Path, how: tuple[str, ...], owner: os.stat_result
-) -> None:
-    """Put files into a folder of an application that may run: what it can turn into a link, root does not write to.
-
-    restic only tells what differs, and restores that beside it. The application's own user moves it there.
-    """
-    found = differences(repository, *what, "--target", str(folder), *how)
-    gone = [each["item"] for each in found if each["action"] == "deleted"]
-    # Those of a restore that was killed: only one runs at a time.
-    for left in ROOT.glob(f"{BESIDE}*"):
-        clear(left)
-    require_room(found, ROOT, folder)
-    with TemporaryDirectory(dir=ROOT, prefix=BESIDE) as name:
-        if patterns := wanted(found):
-            Path(name, "patterns").write_text("".join(f"{each}\n" for each in patterns))
-            beside, chosen = Path(name, "files"), ("--include-file", f"{name}/patterns")
-            restic(repository, *what, "--quiet", "--target", str(beside), *chosen)
-        else:
-            (beside := Path(name, "files")).mkdir()
-        commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", beside), DATA_TIMEOUT_S)
-        as_owner(owner, beside, lambda: move_in(folder, gone, missing="--overwrite=never" in how))
-
-
-def require_room(found: list[Difference], *folders: Path) -> None:
-    """Raise Failed unless the files that differ fit on the disk of each folder, and leave a database room to run."""
-    size_bytes = sum(each.get("size", 0) for each in found if each["action"] in ("restored", "updated"))
-    needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
-    for folder in folders:
-        if size_bytes and (why := disks.lacks_room(folder, needed_mib)):
-            raise Failed(f"the restore needs {needed_mib} MB in {folder}, but {why}; make room, and run it again")
-
-
-def differences(repository: Repository, *words: str) -> list[Difference]:
-    """Return what restic would do to each file. Raises Failed."""
-    done = run(repository, *words, "--dry-run", "--json", "-vv")
-    messages = [json.loads(line) for line in (done.stdout + done.stderr).splitlines() if line.startswith("{")]
-    # It stumbles over a file where a directory was, and would go on.
-    wrong = [
-        each | {"action": "restored"} for each in messages if each["message_type"] == "error" and each.get("item")
-    ]
-    if not done.ok and not wrong:
-        raise Failed(f"{repository.place}: {(done.stderr.strip() or 'no answer').splitlines()[-1]}")
-    return [each for each in messages if each["message_type"] == "verbose_status"] + wrong
-
-
-def wanted(found: list[Difference]) -> list[str]:
-    """Return patterns for what is to be restored; a directory with something in it would bring all of that."""
-    parents = {str(parent) for each in found for parent in PurePath(each["item"]).parents}
-    names = [each["item"] for each in found if each["action"] in ("restored", "updated")]
-    # Patterns have no safe way to say these characters; one that fits too much brings what was there then anyway.
-    return [re.sub(r"[^\w./-]", "?", each) for each in names if each not in parents]
-
-
-def as_owner(owner: os.stat_result, folder: Path, work: Callable[[], None]) -> None:
-    """Do something in a folder as somebody else, in a process of its own. Raises Failed with its reason."""
-    reader, writer = os.pipe()
-    if not (child := os.fork()):
-        try:
-            os.chdir(folder)
-            os.setgroups([])
-            os.setgid(owner.st_gid)
-            os.setuid(owner.st_uid)
-            work()
-        except BaseException as error:
-            os.write(writer, f"{type(error).__name__}: {error}"[:2000].encode(errors="replace"))
-        finally:
-            os._exit(0)
-    os.close(writer)
-    with os.fdopen(reader, errors="replace") as output:
-        why = output.read()
-    # The owner may kill it, and so may the kernel when memory is short.
-    if os.waitpid(child, 0)[1] or why:
-        raise Failed(f"the files cannot be put in place: {why or 'the process that moves them was killed'}")
-
-
-def move_in(folder: Path, gone: list[str], missing: bool) -> None:
-    """Move all that is in the current folder into another one, and remove there what is to go.
-
-    ``missing``: nothing that is there already is touched.
-    """
-    folder.mkdir(parents=True, exist_ok=True)
-    for name in gone:
-        clear(Path(name))
-    for place, folders, files in os.walk("."):
-        # Links to directories stand among these.
-        links = [name for name in folders if Path(place, name).is_symlink()]
-        for name in [each for each in folders if each not in links]:
-            target = folder / place / name
-            if is_folder(target):
-                continue
-            if missing and os.path.lexists(target):
-                folders.remove(name)
-                continue
-            clear(target)
-            target.mkdir(mode=stat.S_IMODE(Path(place, name).stat().st_mode))
-        for name in (*files, *links):
-            target = folder / place / name
-            if not (missing and os.path.lexists(target)):
-                # Also a link to one: it would be moved into that.
-                if target.is_dir():
-                    clear(target)
-                shutil.move(Path(place, name), target)
-
-
-def is_folder(path: Path) -> bool:
-    """Return whether a path is a directory itself, and no link to one."""
-    return path.is_dir() and not path.is_symlink()
-
-
-def clear(path: Path) -> None:
-    """Remove what is at a path, if anything is."""
-    if is_folder(path):
-        shutil.rmtree(path)
-    else:
-        path.unlink(missing_ok=True)

@@ -44,6 +44,7 @@ class Application:
 
     ``standby``: shared folders that another host backs up, and this one only while that one does not.
     ``has_outsiders``: hosts that are not trusted with these files can write to the repositories.
+    ``bulk_load``: see `SharedFolderTerms`.
     """
 
     folders: tuple[str, ...]
@@ -51,6 +52,7 @@ class Application:
     shared: tuple[str, ...] = ()
     standby: tuple[str, ...] = ()
     has_outsiders: bool = False
+    bulk_load: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,160 @@
+"""A bulk load: a local directory tree goes to all bricks at once, past the engine.
+
+Through the mount, each new file costs a dozen round trips and waits several times for three disks. Here the bricks
+get identical trees with identical gfids (`receiving.py`), and one rename through the mount makes them visible.
+"""
+
+import os
+import pwd
+import ssl
+import stat
+import time
+import uuid
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from holdfast.host import files, peers, records
+from holdfast.host.errors import Failed
+
+from .facts import facts
+from .receiving import CHUNK_BYTES, END, LANDING, STALL_TIMEOUT_S, TREE, Item, Load, Reply
+from .witness import CONNECT_TIMEOUT_S, PORT, TLS, Request
+
+# An inode, the unused part of the last block, and at most one directory for the handle.
+OVERHEAD_BYTES = 8192
+NOGROUP = 65534
+REPORT_INTERVAL_S = 1.0
+Links = Mapping[str, ssl.SSLSocket]
+
+
+def load(source: Path, target: Path) -> None:
+    """Copy a directory to a new name at the top of an application's shared folder, whose owner gets all of it.
+
+    Only root may be able to change ``source``. Prints the bytes sent so far about once a second. Raises Failed or
+    OSError, for example if a brick is out of service; the target does not exist then.
+    """
+    cluster = facts()
+    if target.parent.parent != Path(cluster.mounted):
+        raise Failed(f"{target} is not at the top of a shared folder")
+    uid, hosts = target.parent.stat().st_uid, tuple(cluster.servers)
+    announcement = Load(hosts, measure(source), uid, _primary_group(uid), time.time_ns())
+    landing = Path(cluster.mounted, LANDING)
+    with _connect(hosts) as links:
+        for link in links.values():
+            peers.send(link, Request(cluster.own, load=announcement))
+        _await_replies(links)
+        # The bricks' locks exclude other loads from here on.
+        files.discard(landing)
+        landing.mkdir(0o700)
+        try:
+            for chunk in pack(source):
+                _send(links, chunk)
+            _await_replies(links)
+            _send(links, END)
+            _await_replies(links)
+            files.move(landing / TREE, target)
+        finally:
+            with suppress(OSError):
+                files.discard(landing)
+
+
+def measure(source: Path) -> int:
+    """Return the bytes that a tree needs on a brick. Raises Failed if a load could not reproduce it."""
+    disk_bytes = 0
+    for _, path, status in _walk(source):
+        is_ordinary = stat.S_IFMT(status.st_mode) in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK)
+        has_large_holes = status.st_size > 2 * status.st_blocks * 512 + CHUNK_BYTES
+        has_attributes = any(name.startswith("user.") for name in os.listxattr(path, follow_symlinks=False))
+        if not is_ordinary or has_large_holes or has_attributes:
+            raise Failed(f"{path.name!a} is a special or sparse file, or has extended attributes")
+        disk_bytes += status.st_size + OVERHEAD_BYTES
+    return disk_bytes
+
+
+def pack(source: Path) -> Iterator[bytes]:
+    """Yield the items of a tree and their contents in large chunks, and print the progress. Raises OSError."""
+    buffer, done_bytes, reported_at = bytearray(), 0, time.monotonic()
+    for depth, path, status in _walk(source):
+        size_bytes = 0 if stat.S_ISDIR(status.st_mode) else status.st_size
+        name = path.name if depth else TREE
+        item = Item(depth, name, str(uuid.uuid4()), status.st_mode, status.st_mtime_ns, size_bytes)
+        buffer += records.text(item).encode() + b"\n"
+        for chunk in _read(path, status):
+            buffer += chunk
+            done_bytes += len(chunk)
+            if len(buffer) >= CHUNK_BYTES:
+                yield bytes(buffer)
+                buffer.clear()
+            if time.monotonic() - reported_at > REPORT_INTERVAL_S:
+                print(done_bytes, flush=True)
+                reported_at = time.monotonic()
+    yield bytes(buffer + END)
+
+
+def _walk(source: Path) -> Iterator[tuple[int, Path, os.stat_result]]:
+    """Yield the depth, path and status of all entries, each directory right before what it contains."""
+    pending = [(0, source)]
+    while pending:
+        depth, path = pending.pop()
+        status = path.lstat()
+        yield depth, path, status
+        if stat.S_ISDIR(status.st_mode):
+            pending += ((depth + 1, child) for child in path.iterdir())
+
+
+def _read(path: Path, status: os.stat_result) -> Iterator[bytes]:
+    """Yield an entry's contents, in at least one chunk. Raises Failed if their length has changed."""
+    if not stat.S_ISREG(status.st_mode):
+        # Path.readlink() would normalise the target.
+        yield os.readlink(os.fsencode(path)) if stat.S_ISLNK(status.st_mode) else b""  # noqa: PTH115
+        return
+    with path.open("rb") as file:
+        # Never more than was announced: the receiver would take the rest for items.
+        for offset in range(0, status.st_size or 1, CHUNK_BYTES):
+            wanted_bytes = min(CHUNK_BYTES, status.st_size - offset)
+            if len(chunk := file.read(wanted_bytes)) != wanted_bytes:
+                raise Failed(f"{path.name!a} has changed during the load")
+            yield chunk
+
+
+def _primary_group(uid: int) -> int:
+    """Return the group of a user, who may not exist yet on a new server."""
+    try:
+        return pwd.getpwuid(uid).pw_gid
+    except KeyError:
+        return NOGROUP
+
+
+@contextmanager
+def _connect(hosts: tuple[str, ...]) -> Iterator[Links]:
+    with ExitStack() as stack:
+        links = {}
+        for host in hosts:
+            with _naming(host):
+                dialled = peers.dial((host, PORT), host, peers.credentials(TLS), CONNECT_TIMEOUT_S)
+                links[host] = stack.enter_context(dialled)
+        yield links
+
+
+def _send(links: Links, chunk: bytes) -> None:
+    for host, link in links.items():
+        with _naming(host):
+            link.sendall(chunk)
+
+
+def _await_replies(links: Links) -> None:
+    for host, link in links.items():
+        with _naming(host):
+            reply = next(peers.receive(Reply, link, STALL_TIMEOUT_S))
+        if reply.error:
+            raise Failed(f"host {host}: {reply.error}")
+
+
+@contextmanager
+def _naming(host: str) -> Iterator[None]:
+    """Turn trouble with a connection into Failed with the name of its host."""
+    try:
+        yield
+    except peers.TROUBLE as error:
+        raise Failed(f"host {host}: {error}") from error

@@ -1,0 +1,193 @@
+"""A brick's side of a bulk load: it stores a directory tree as the engine would have, and flushes once.
+
+The tree is built where neither the engine nor an application sees it. It is renamed into the volume when the sender
+says that all bricks have it on their disks. See `loading.py` for the sender.
+"""
+
+import os
+import shutil
+import socket
+import stat
+import struct
+import uuid
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from io import BufferedReader
+from pathlib import Path
+
+from holdfast.host import files, locks, peers, records
+from holdfast.host.errors import Failed
+
+from . import durability, handles
+from .entries import TIMES
+from .facts import INTERNAL, facts
+from .volume import brick_hosts, has_brick, is_serving
+
+# The sender makes the first at the top of the volume, for root only. The tree appears in it under the second name.
+LANDING, TREE = ".load", "tree"
+WORKSPACE, LOCK = f"{INTERNAL}/holdfast-load", f"{INTERNAL}/holdfast-load.lock"
+LAYOUT = "trusted.glusterfs.dht"
+# `posix_mdata_disk_t`: version, flags, then seconds and nanoseconds of ctime, mtime and atime.
+TIMES_FORMAT, TIMES_VERSION = struct.Struct(">BQqQqQqQ"), 1
+CHUNK_BYTES = 2**20
+# The longest silence is a flush, which depends on the size of the page cache and not on that of the tree.
+STALL_TIMEOUT_S = 300.0
+# Ends the items, and later commits the load.
+END = b"\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """Announces a tree. ``hosts``: all that get it. ``disk_bytes``: the space it needs. ``changed_ns``: its ctime."""
+
+    hosts: tuple[str, ...]
+    disk_bytes: int
+    uid: int
+    gid: int
+    changed_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """A directory, file or link. Directories precede what they contain, and the top one has ``depth`` 0.
+
+    ``size_bytes``: the length of a file's contents or a link's target, which follow the item's line.
+    """
+
+    depth: int
+    name: str
+    gfid: str
+    mode: int
+    modified_ns: int
+    size_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """Ends each of the three phases: ready, stored and committed. ``error`` is empty on success."""
+
+    error: str
+
+
+def receive(link: socket.socket, load: Load) -> None:
+    """Store the tree that a peer sends. A failure is sent to the peer. Raises OSError if that is gone."""
+    brick = Path(facts().copy).resolve()
+    link.settimeout(STALL_TIMEOUT_S)
+    try:
+        if not (has_brick() and is_serving() and brick_hosts() == set(load.hosts)):
+            raise Failed("its brick is not in service, or the hosts are changing")
+        with locks.locked(brick / LOCK, 0), link.makefile("rb", CHUNK_BYTES) as stream:
+            for _ in store(brick, load, stream, int(facts().options["storage.reserve"])):
+                peers.send(link, Reply(""))
+            # The lock lasts until the sender has moved the tree to its place.
+            stream.read(1)
+    except (Failed, OSError, ValueError) as error:
+        print(f"a bulk load failed: {error}")
+        peers.send(link, Reply(str(error)))
+
+
+def store(brick: Path, load: Load, stream: BufferedReader, reserve_percent: int) -> Iterator[None]:
+    """Run the phases of a load, and yield after each. Unless all succeed, nothing of the tree stays.
+
+    Raises Failed, OSError, and ValueError for a malformed item.
+    """
+    workspace = brick / WORKSPACE
+    # Left by a process that was killed.
+    _discard(brick, workspace)
+    disk = shutil.disk_usage(brick)
+    if disk.used + load.disk_bytes > disk.total * (100 - reserve_percent) / 100:
+        raise Failed(f"its disk has no space for {load.disk_bytes / 1e6:,.0f} MB more")
+    workspace.mkdir(0o700)
+    try:
+        yield
+        _unpack(brick, load, stream)
+        files.flush(brick)
+        yield
+        if stream.readline(1) != END:
+            raise Failed("the sender has given up")
+        files.move(workspace / TREE, brick / LANDING / TREE)
+    finally:
+        _discard(brick, workspace)
+    yield
+
+
+def discard_unfinished() -> None:
+    """Free the space of a load that a power cut has ended. Raises OSError."""
+    brick = Path(facts().copy).resolve()
+    if (brick / WORKSPACE).exists():
+        with suppress(locks.Busy), locks.locked(brick / LOCK, 0):
+            _discard(brick, brick / WORKSPACE)
+
+
+def _discard(brick: Path, workspace: Path) -> None:
+    if workspace.exists():
+        handles.remove(brick, workspace)
+
+
+def _unpack(brick: Path, load: Load, stream: BufferedReader) -> None:
+    """Create the items in the workspace. Only directories made here are entered, so no link is followed."""
+    open_folders: list[tuple[Path, Item]] = []
+    while (line := stream.readline(peers.MAX_LINE_BYTES)) != END:
+        item = records.parse(Item, line)
+        _require_valid(brick, item, len(open_folders))
+        while len(open_folders) > item.depth:
+            _finish(*open_folders.pop(), load)
+        if open_folders:
+            parent, parent_gfid = open_folders[-1][0], open_folders[-1][1].gfid
+        else:
+            parent, parent_gfid = brick / WORKSPACE, handles.gfid_of(brick / LANDING)
+        path = parent / item.name
+        _create(path, item, stream)
+        os.setxattr(path, handles.GFID, uuid.UUID(item.gfid).bytes, follow_symlinks=False)
+        handles.create(path, handles.handle_of(brick, item.gfid), parent_gfid)
+        if stat.S_ISDIR(item.mode):
+            _copy_layout(brick, path)
+            open_folders.append((path, item))
+        else:
+            _finish(path, item, load)
+    while open_folders:
+        _finish(*open_folders.pop(), load)
+
+
+def _require_valid(brick: Path, item: Item, open_folders: int) -> None:
+    if not 0 <= item.depth <= open_folders or "/" in item.name or item.name in ("", ".", ".."):
+        raise ValueError(f"{item.name!a} is outside the tree")
+    # Discarding the tree would remove the other entry's handle.
+    if os.path.lexists(handles.handle_of(brick, item.gfid)):
+        raise ValueError(f"the gfid of {item.name!a} is in use")
+
+
+def _create(path: Path, item: Item, stream: BufferedReader) -> None:
+    if stat.S_ISDIR(item.mode):
+        path.mkdir(0o700)
+    elif stat.S_ISLNK(item.mode):
+        path.symlink_to(os.fsdecode(_read_exactly(stream, min(item.size_bytes, CHUNK_BYTES))))
+    else:
+        with path.open("xb") as file:
+            for offset in range(0, item.size_bytes, CHUNK_BYTES):
+                file.write(_read_exactly(stream, min(CHUNK_BYTES, item.size_bytes - offset)))
+
+
+def _read_exactly(stream: BufferedReader, size_bytes: int) -> bytes:
+    if len(chunk := stream.read(size_bytes)) != size_bytes:
+        raise Failed("the sender has given up")
+    return chunk
+
+
+def _copy_layout(brick: Path, folder: Path) -> None:
+    """Give a directory its hash range. The volume is not distributed, so all have the same, if any."""
+    with suppress(OSError):
+        os.setxattr(folder, LAYOUT, os.getxattr(brick, LAYOUT))
+
+
+def _finish(path: Path, item: Item, load: Load) -> None:
+    """Set owner, mode and times. Synchronous writes come last: every change after that would wait for the disk."""
+    os.lchown(path, load.uid, load.gid)
+    changed, modified = divmod(load.changed_ns, 10**9), divmod(item.modified_ns, 10**9)
+    times = TIMES_FORMAT.pack(TIMES_VERSION, 0, *changed, *modified, *modified)
+    os.setxattr(path, TIMES, times, follow_symlinks=False)
+    os.utime(path, ns=(item.modified_ns, item.modified_ns), follow_symlinks=False)
+    if not stat.S_ISLNK(item.mode):
+        path.chmod(stat.S_IMODE(item.mode))
+        durability.add_flags(str(path), durability.SYNC)

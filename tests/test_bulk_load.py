@@ -1,0 +1,107 @@
+"""A brick stores what the sender of a bulk load packs. The brick is a directory on this computer; no engine runs."""
+
+import io
+import os
+import stat
+import uuid
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from holdfast.components.gluster.service import handles
+from holdfast.components.gluster.service.entries import ROOT_GFID, locate, read_entry
+from holdfast.components.gluster.service.loading import measure, pack
+from holdfast.components.gluster.service.receiving import END, LANDING, TREE, WORKSPACE, Item, Load, store
+from holdfast.host import records
+from holdfast.host.errors import Failed
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can set the engine's attributes")
+
+LOAD = Load(hosts=("a",), disk_bytes=0, uid=450, gid=451, changed_ns=1_800_000_000 * 10**9)
+
+
+def make_brick(brick: Path) -> Path:
+    (brick / ".glusterfs").mkdir(parents=True)
+    (brick / LANDING).mkdir()
+    try:
+        os.setxattr(brick, handles.GFID, uuid.UUID(ROOT_GFID).bytes)
+    except OSError as error:
+        pytest.skip(f"this file system has no trusted attributes: {error}")
+    os.setxattr(brick / LANDING, handles.GFID, uuid.UUID(int=2).bytes)
+    handles.create(brick / LANDING, handles.handle_of(brick, str(uuid.UUID(int=2))), ROOT_GFID)
+    return brick
+
+
+def receive(brick: Path, stream: bytes, load: Load = LOAD) -> None:
+    list(store(brick, load, io.BufferedReader(io.BytesIO(stream)), reserve_percent=0))
+
+
+def leftovers(brick: Path) -> list[Path]:
+    handle_paths = brick.glob(".glusterfs/??/??/*")
+    others = [path for path in handle_paths if path.name != str(uuid.UUID(int=2))]
+    return [*others, *brick.glob(WORKSPACE), *(brick / LANDING).iterdir()]
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    (root := tmp_path / "source").joinpath("2026/01").mkdir(parents=True)
+    (root / "2026/01/video").write_bytes(os.urandom(3_000_000))
+    (root / "2026" / os.fsdecode(b"odd\n\xff")).write_text("\n")
+    (root / "empty").touch(0o600)
+    (root / "link").symlink_to("/etc/passwd")
+    os.utime(root / "empty", ns=(0, 1_600_000_000_123_456_789))
+    return root
+
+
+def test_all_bricks_get_the_same_entries(source: Path, tmp_path: Path) -> None:
+    stream, bricks = b"".join(pack(source)) + END, [make_brick(tmp_path / host) for host in "ab"]
+    for brick in bricks:
+        receive(brick, stream)
+    for path in source.rglob("*"):
+        first, second = (brick / LANDING / TREE / path.relative_to(source) for brick in bricks)
+        entry, status = read_entry(bricks[0], first), first.lstat()
+        assert entry == read_entry(bricks[1], second)
+        assert entry.changed_ns == LOAD.changed_ns
+        assert os.path.samestat(locate(bricks[0], entry.gfid).lstat(), status)
+        assert (status.st_uid, status.st_gid) == (LOAD.uid, LOAD.gid)
+        assert (status.st_mode, status.st_mtime_ns) == (path.lstat().st_mode, path.lstat().st_mtime_ns)
+        if path.is_symlink():
+            assert first.readlink() == path.readlink()
+        elif path.is_file():
+            assert first.read_bytes() == path.read_bytes()
+
+
+@pytest.mark.parametrize("share", [0.0, 0.5, 1.0])
+def test_a_load_that_is_not_committed_leaves_nothing(source: Path, tmp_path: Path, share: float) -> None:
+    stream, brick = b"".join(pack(source)), make_brick(tmp_path / "a")
+    with pytest.raises(Failed):
+        receive(brick, stream[: round(len(stream) * share)])
+    assert leftovers(brick) == []
+
+
+@pytest.mark.parametrize(
+    "change", [{"name": "../../x"}, {"name": ".."}, {"depth": 2}, {"gfid": "../x"}, {"gfid": str(uuid.UUID(int=2))}]
+)
+def test_a_peer_cannot_write_outside_the_tree(tmp_path: Path, change: dict[str, object]) -> None:
+    brick = make_brick(tmp_path / "a")
+    top = Item(0, TREE, str(uuid.uuid4()), stat.S_IFDIR | 0o755, 0, 0)
+    link = Item(1, "link", str(uuid.uuid4()), stat.S_IFLNK, 0, len(str(tmp_path)))
+    file = records.dump(Item(1, "x", str(uuid.uuid4()), stat.S_IFREG, 0, 0)) | change
+    stream = f"{records.text(top)}\n{records.text(link)}\n{tmp_path}{records.text(file)}\n\n\n"
+    with pytest.raises(ValueError, match=r"outside|in use|UUID"):
+        receive(brick, stream.encode())
+    assert (leftovers(brick), list(tmp_path.rglob("x"))) == ([], [])
+    assert handles.handle_of(brick, str(uuid.UUID(int=2))).is_symlink()
+
+
+def test_a_load_that_does_not_fit_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(Failed, match="no space"):
+        receive(make_brick(tmp_path / "a"), b"", replace(LOAD, disk_bytes=2**60))
+
+
+def test_holes_are_not_sent_as_zeros(source: Path) -> None:
+    assert measure(source) > 3_000_000
+    os.truncate(source / "empty", 2**40)
+    with pytest.raises(Failed, match="sparse"):
+        measure(source)
