@@ -31,7 +31,7 @@ hosts: {{{HOSTS}, {STANDBY_HOST}: {{address: 10.78.5.11, site: south}}}}
 """
 BACKUP_LAYER = f"  backup: {{to: [{{hosts: [{STEADY_HOST}]}}]}}\n"
 IDLE_APP = """source: shop, command: "sh -c 'exec python3 -m http.server --bind $HOST $PORT'", health: /"""
-OUTAGE_S = 10
+OUTAGE_S, STALL_S = 10, 600
 
 
 def cluster_file(hosts: str, layers: str) -> str:
@@ -59,7 +59,8 @@ class DataCluster(ABC):
         # Only against hangs.
         self.limit_s = 300 + 5000 * scale
         self._output = ""
-        self.status = self.wait_until_healthy()
+        self.status: dict[str, Any] = {}
+        self.wait_until_healthy()
 
     @abstractmethod
     def customer(self) -> tuple[str, ...]:
@@ -82,20 +83,28 @@ class DataCluster(ABC):
         argv = self.lab.shell_argv(host, ("bash", "-eo", "pipefail", "-c", f"cd /; {script}"))
         return run(["sh", "-c", f'exec "$@" {redirection}', "sh", *argv], self.folder, self.limit_s).stdout
 
-    def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
-        """Poll more rarely as time passes: asking takes processor time from the operation."""
-        begun_s = time.monotonic()
-        while not condition():
-            waited_s = time.monotonic() - begun_s
-            if waited_s > self.limit_s:
-                reasons = [f"{member['name']}: {member['reason']}" for member in self.status["members"]]
-                raise CommandError(f"waited {waited_s:.0f} s for {what}: {'; '.join(reasons)}")
-            time.sleep(1 + waited_s / 30)
+    def wait_while(self, pending: Callable[[], str]) -> None:
+        """Wait until ``pending`` returns no text. Gives up when that text stays the same for `STALL_S`."""
+        begun_s = changed_s = time.monotonic()
+        previous = ""
+        while reason := pending():
+            now_s = time.monotonic()
+            if reason != previous:
+                previous, changed_s = reason, now_s
+            if now_s - changed_s > STALL_S or now_s - begun_s > self.limit_s:
+                raise CommandError(f"after {now_s - begun_s:.0f} s: {reason}")
+            # Asking takes processor time from the operation.
+            time.sleep(1 + (now_s - begun_s) / 30)
 
-    def wait_until_healthy(self) -> dict[str, Any]:
-        """Return the first healthy status."""
-        self.wait_until("a healthy cluster", lambda: self.refresh_status()["health"] == "healthy")
-        return self.status
+    def _health_problems(self) -> str:
+        if self.refresh_status()["health"] == "healthy":
+            return ""
+        reasons = (f"{member['name']}: {member['reason']}" for member in self.status["members"] if member["reason"])
+        return "; ".join((self.status["health"], *reasons))
+
+    def wait_until_healthy(self) -> None:
+        """Wait for a healthy status, and keep it."""
+        self.wait_while(self._health_problems)
 
     def refresh_status(self) -> dict[str, Any]:
         """Ask for the status, and keep it."""
@@ -111,8 +120,7 @@ class DataCluster(ABC):
     @contextmanager
     def observed(self, result: Result, *, with_fault: bool = False) -> Iterator[None]:
         """Record memory, write gap and leader until the cluster is healthy after an operation."""
-        if self.status["health"] != "healthy":
-            self.refresh_status()
+        was_healthy = self.status["health"] == "healthy" or not self._health_problems()
         leader, self._output = self.leader(), ""
         with write_gap(result, self.lab.shell_argv(STEADY_HOST, self.customer())):
             try:
@@ -121,7 +129,9 @@ class DataCluster(ABC):
             finally:
                 result.output = self._output
                 self.refresh_status()
-            result.recovery_s = 0.0 if self.status["health"] == "healthy" else took(self.wait_until_healthy)
+            # What an earlier operation has broken would never heal.
+            if was_healthy:
+                result.recovery_s = 0.0 if self.status["health"] == "healthy" else took(self.wait_until_healthy)
         if leader and not with_fault:
             result.leader_changed = self.leader() != leader
 
@@ -164,8 +174,13 @@ class DataCluster(ABC):
     def _cut_power(self, host: str) -> None:
         self.lab.power_off(host)
         time.sleep(OUTAGE_S)
+
+        def pending_failover() -> str:
+            self.refresh_status()
+            return "no failover" if self.leader() in ("", host) else ""
+
         if self.leader():
-            self.wait_until("a failover", lambda: bool(self.refresh_status()) and self.leader() not in ("", host))
+            self.wait_while(pending_failover)
 
     def time_rejoin(self, result: Result) -> None:
         """Cut the leader's power, and time from its return until the cluster is healthy."""

@@ -17,6 +17,7 @@ from holdfast.components.pgbackrest.build import PACKAGE
 from holdfast.model.programs import LIBRARY
 
 AS_POSTGRES = "runuser -u postgres --"
+MARIADB_BACKUP = "mariadb-backup --backup --user=root --socket=/run/mysqld/mysqld.sock"
 PLAIN_COPY = "/var/tmp/plain-copy"
 # No command takes one, and the timer only once a day.
 INCREMENTAL_BACKUP = f"""from {PACKAGE} import backups
@@ -71,7 +72,7 @@ MARIADB = Engine(
     "SELECT sum(file_size) FROM information_schema.innodb_sys_tablespaces WHERE name LIKE 'app/%';",
     Tool("mariadb-dump", "mariadb-dump --single-transaction --skip-add-locks app | gzip --fast"),
     Tool("mariadb", "gunzip | mariadb plain"),
-    Tool("mariadb-backup", f"mariadb-backup --backup --user=root --target-dir={PLAIN_COPY}; sync -f {PLAIN_COPY}"),
+    Tool("mariadb-backup", f"{MARIADB_BACKUP} --target-dir={PLAIN_COPY}; sync -f {PLAIN_COPY}"),
 )
 
 

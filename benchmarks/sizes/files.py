@@ -146,7 +146,12 @@ class FilesCluster(DataCluster):
         # rsync's temporary files begin with a dot.
         count = f"find {BRICK}/app -type f ! -name '.*' | wc -l || true"
         expected = len(self.small_files) + LARGE_FILES
-        self.wait_until("the mirror", lambda: int(self.inside(STANDBY_HOST, count)) >= expected)
+
+        def pending_files() -> str:
+            missing = expected - int(self.inside(STANDBY_HOST, count))
+            return f"the mirror lacks {missing} files" if missing > 0 else ""
+
+        self.wait_while(pending_files)
 
 
 @contextmanager
