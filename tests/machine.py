@@ -93,7 +93,7 @@ class Machine:
             "state": self._state_kept,
             "storage": self._storage,
             "data_command": self._data_command,
-            "disk_traffic": lambda _request: [{"event": "answer", "answer": {"disk_bytes": 0}}],
+            "disk_traffic": self._disk_traffic,
         }
         told = self.tells.get(request["ask"])
         events = [{"event": "answer", "answer": told}] if told else asked[request["ask"]](request)
@@ -102,6 +102,9 @@ class Machine:
     def _data_command(self, request: Data) -> list[Data]:
         output = self.answer(tuple(request["argv"]), request["stdin"].encode())
         return [{"event": "answer", "answer": asdict(output)}]
+
+    def _disk_traffic(self, _request: Data) -> list[Data]:
+        return [{"event": "answer", "answer": {"disk_bytes": 0}}]
 
     def _look(self, request: Data) -> list[Data]:
         states = {part["key"]: self._state(part) for part in request["parts"]}

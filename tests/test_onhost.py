@@ -90,6 +90,7 @@ def test_a_refused_configuration_leaves_everything_as_it_was(tmp_path: Path, led
     bad = old | {"content": "bad", "effect": "restart", "mode": 0o600}
     fresh = a_file(tmp_path / "y.conf", "new")
     unit = {"kind": "unit", "key": "unit:x.service", "name": "x.service", "running": True, "timeout_s": 120}
+    unit["loads_data"] = False
     unit["verify"] = ["sh", "-c", "echo no such directive >&2; exit 1"]
     for parts in ((bad, fresh), (fresh | {"kind": "link", "target": "/"},)):
         with pytest.raises(Failed, match="no such directive"):
@@ -333,6 +334,7 @@ class Systemd:
     def settled(self, state: Data, *files: Data, running: bool = True) -> list[str]:
         self.asked, self.state = [], state
         unit = {"kind": "unit", "key": "unit:x.service", "name": "x.service", "verify": [], "timeout_s": 120}
+        unit["loads_data"] = False
         acted(*files, unit | {"running": running})
         return self.asked
 

@@ -1,8 +1,11 @@
 """Carrying out a task: not when it is done already, and not a second time while it runs."""
 
+import time
+
 from holdfast.model.event import Event
 from holdfast.model.member import Member
 from holdfast.model.parts import Once
+from holdfast.model.progress import Meter, Progress
 from holdfast.model.task import Task
 from holdfast.runner import agent
 from holdfast.runner.agent import AskError, Data
@@ -42,12 +45,15 @@ async def follow(ctx: RunContext, host: str, left: Data) -> None:
 
 async def _run(ctx: RunContext, host: str, request: Data) -> None:
     answer: Data = {}
+    meter = Meter()
     try:
         async for event in agent.events(ctx.fleet.wires[host], "task", request):
             if event["event"] == "note":
                 ctx.say(f"{host}: {without_secrets(ctx, event['text'])}")
             elif event["event"] == "progress":
-                ctx.tell(Event(f"{host}: {event['text']}", waiting=event["again"]))
+                is_working = meter.advances(Progress(event.get("disk_bytes")), time.monotonic())
+                rate = f"  ({pace} on disk)" if is_working and (pace := meter.pace()) else ""
+                ctx.tell(Event(f"{host}: {event['text']}{rate}", waiting=event["again"]))
             answer = event.get("answer", answer)
     except AskError as error:
         raise RunError(f"{host}: {error}") from error

@@ -15,7 +15,6 @@ from holdfast.host.commands import TIMED_OUT
 from holdfast.host.errors import Failed
 from holdfast.host.files import make_folder, remove, replace
 from holdfast.host.ledger import APPLY_LOCK
-from holdfast.model.progress import Meter, Progress
 from holdfast.runner.onhost.processes import must
 from holdfast.runner.onhost.protocol import Data, say
 from holdfast.runner.onhost.systemd import unit_facts
@@ -82,7 +81,6 @@ def follow() -> Data:
     """Wait for the end of the unit, telling what it writes, or now and then the last of it; return how it ended."""
     begun = said_s = time.monotonic()
     aloud, heard, again = NOTE.exists() and json.loads(NOTE.read_text()).get("aloud", False), 0, False
-    meter = Meter()
     while (now := state())["ActiveState"] in AT_WORK:
         wait_for_end(int(now["MainPID"]), ALOUD_S if aloud else PROGRESS_S)
         if aloud and (more := read_aloud(heard)) > heard:
@@ -91,18 +89,12 @@ def follow() -> Data:
         if time.monotonic() - said_s >= PROGRESS_S:
             said_s = time.monotonic()
             last = "so far" if aloud else "".join(written()[-1:])
-            parts = (f"{said_s - begun:.0f} s", disk_rate(meter, said_s), last)
-            say(event="progress", text="  ".join(filter(None, parts)), again=again)
+            text = f"{said_s - begun:.0f} s  {last}".strip()
+            say(event="progress", text=text, again=again, disk_bytes=disk_bytes_of([UNIT]))
             again = True
     if aloud:
         read_aloud(heard)
     return ended(now)
-
-
-def disk_rate(meter: Meter, now_s: float) -> str:
-    """Return how fast the task reads and writes disks; "" while it leaves the work to another unit."""
-    is_working = meter.advances(Progress(disk_bytes_of([UNIT])), now_s)
-    return f"{meter.pace()} on disk" if is_working else ""
 
 
 def read_aloud(heard: int) -> int:
