@@ -13,7 +13,7 @@ from holdfast.components.valkey.service import sizing as valkey
 from holdfast.components.valkey.service.cache import Cache, Facts
 from holdfast.components.valkey.service.server import remembered_size
 from holdfast.design.design import make_design
-from holdfast.design.load import parse
+from holdfast.design.parse import parse
 from holdfast.host import memory, records
 from holdfast.model.memory_budget import CLAIMS_FILE, Claim, divide
 from holdfast.model.parts import File

@@ -313,7 +313,7 @@ def test_named_products_get_their_folders_and_extensions(desk: Desk) -> None:
     assert folders == [("uploads",), ("moodledata",), ("data",)]
     assert options["database"]["extensions"] == ("postgis",)
     assert all(each in printed for each in ("Cron jobs are required", "are guesses", "rent OpenSearch"))
-    assert ("64 GB of memory" in printed, "shared_buffers: 16384MB" in FILE.read_text()) == (True, True)
+    assert "64 GB of memory" in printed
     assert "has no" not in desk.holdfast("check")[1]
 
 

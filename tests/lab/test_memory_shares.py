@@ -83,6 +83,6 @@ def test_valkey_gets_its_share_and_starts_with_it_again(site: LabCluster) -> Non
 
 def test_status_shows_the_shares_and_the_plan_is_empty(site: LabCluster) -> None:
     site.healthy()
-    facts = next(reading.facts for member, reading in site.status().members if member.name == "base@b")
+    facts = next(member["facts"] for member in site.status()["members"] if member["name"] == "base@b")
     assert (facts["memory"], facts["memory for database"]) == ("8000 MB", f"{share_mb(site, 'b', 'database')} MB")
     assert not site.data("plan")["changes"]

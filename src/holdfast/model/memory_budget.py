@@ -17,6 +17,18 @@ SYSTEM_MB, BUDGET_PERCENT = 1024, 70
 STEP_MB = 64
 
 
+class MemoryOptions:
+    """What the options of a layer say about memory; by default that it claims none."""
+
+    def memory_bytes(self, _host: str) -> int:
+        """Return the memory that these options set aside for data on one of the layer's hosts, at least."""
+        return 0
+
+    def memory_percent(self, _host: str) -> int:
+        """Return how much of a host's memory the layer wants; 0 if `memory_bytes` is all that it gets."""
+        return 0
+
+
 @dataclass(frozen=True, slots=True)
 class Claim:
     """What one layer wants of a host's memory.

@@ -14,6 +14,7 @@ from holdfast.model.announce import Announce
 from holdfast.model.fields import Address, BodySize, Interface, KeptFolders, LocalFolders, Section, SiteName
 from holdfast.model.grouping import grouped
 from holdfast.model.mail import MailDomains, MailMode, MailService
+from holdfast.model.memory_budget import MemoryOptions
 from holdfast.model.rotation import Phase
 from holdfast.model.ssh import Ssh
 from holdfast.model.staging import Staging
@@ -23,7 +24,7 @@ from holdfast.model.survivor import LostHost
 NO_CACHE = "none"
 
 
-class Options(Section):
+class Options(Section, MemoryOptions):
     """Base of every engine's options: the keys of a layer besides ``engine`` and ``hosts``."""
 
     @classmethod
@@ -34,14 +35,6 @@ class Options(Section):
     def hosts_with_files(self, _spec: "Spec", _hosts: tuple[str, ...]) -> tuple[str, ...]:
         """Return those hosts of a layer on which it has files that belong into backups."""
         return ()
-
-    def memory_bytes(self, _host: str) -> int:
-        """Return the memory that these options set aside for data on one of the layer's hosts, at least."""
-        return 0
-
-    def memory_percent(self, _host: str) -> int:
-        """Return how much of a host's memory the layer wants; 0 if `memory_bytes` is all that it gets."""
-        return 0
 
     def fails_over_early(self, _spec: "Spec", _hosts: tuple[str, ...]) -> bool:
         """Tell whether a layer on these hosts of one site has a dead leader deposed before its lease ends."""

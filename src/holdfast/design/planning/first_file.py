@@ -11,7 +11,7 @@ from holdfast.design.parse import parse
 from holdfast.design.planning.answers import Answers, App, Hosting, Loss, SecondPlace
 from holdfast.design.planning.proposal import Size
 from holdfast.design.planning.reading import understood
-from holdfast.design.planning.size import MOST_CONNECTIONS, connections, hot_gb, load_of
+from holdfast.design.planning.size import MOST_CONNECTIONS, connections, load_of
 from holdfast.design.planning.software import DEFAULT_DATABASE, MYSQL, OLD_PHP
 from holdfast.design.planning.units import DAY_S, slug
 from holdfast.design.tunnel import is_public
@@ -102,7 +102,6 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
     # Drills measure the layer that is called database.
     databases = {each: slug(each.name) if at else "database" for at, each in enumerate(answers.databases)}
     # The kernel's page cache holds the rest of the hot data.
-    cache_gb = min(hot_gb(load), sizes[0].server.memory_gb / 4) if sizes else 0
     text = render(
         __package__,
         "cluster.yaml.j2",
@@ -118,7 +117,6 @@ def first_file(name: str, servers: Servers, answers: Answers = BARE, sizes: Sequ
         backup_hosts=_backup_hosts(list(servers.hosts), bool(databases)),
         known={"default": DEFAULT_DATABASE, "mysql": MYSQL, "old_php": OLD_PHP, "token": TOKEN_FILE},
         connections=min(connections(answers), MOST_CONNECTIONS),
-        memory_mb=int(cache_gb / max(1, len(databases))) * 1024,
         logs={"days": round(answers.logs_s / DAY_S), "gb": min(load.logs_gb, 999_999)},
         standby_vip=f", vip: {_LAB_STANDBY}.100" if servers.in_lab and len(servers.standby) > 1 else "",
         rto_s=min(USUAL_RTO_S, answers.outage_s) if sizes else USUAL_RTO_S,

@@ -7,12 +7,11 @@ from dataclasses import dataclass
 class Database:
     """A database as its users call it. ``instead``: what protects it, if Holdfast has no ``engine`` for it.
 
-    ``memory``: the option that gives it so many MB for its cache. ``connections``: how many it allows by default.
+    ``connections``: how many it allows by default.
     """
 
     name: str
     engine: str = ""
-    memory: str = ""
     connections: int = 0
     instead: str = ""
 
@@ -20,8 +19,8 @@ class Database:
         return self.name
 
 
-DEFAULT_DATABASE = Database("PostgreSQL", "postgres", "parameters: {{shared_buffers: {}MB}}", 200)
-MYSQL = Database("MySQL", "galera", "buffer_pool: {}mb", 500)
+DEFAULT_DATABASE = Database("PostgreSQL", "postgres", 200)
+MYSQL = Database("MySQL", "galera", 500)
 MYSQL_ADVICE = "MySQL here means MariaDB with Galera, which differs a little and requires TLS. Try an import early."
 NO_DATABASE, EXTERNAL = Database("none"), Database("external")
 SQLITE = Database("SQLite", instead="continuous off-site backups, such as Litestream's, on one server")
