@@ -84,7 +84,7 @@ def test_an_interrupted_import_continues(site: LabCluster, tmp_path: Path) -> No
 
     assert "one by one" not in site.holdfast(*command).stderr
     assert contents(site, "b", FOLDER) == digests(tmp_path)
-    assert "0 of 1,500 files" in site.holdfast(*command).stderr
+    assert "0 of 1500 files" in site.holdfast(*command).stderr
     assert not site.inside("a", "ls", "/var/lib/holdfast-import")
 
 
