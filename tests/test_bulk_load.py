@@ -34,7 +34,7 @@ def make_brick(brick: Path) -> Path:
 
 
 def receive(brick: Path, stream: bytes, load: Load = LOAD) -> None:
-    list(store(brick, load, io.BufferedReader(io.BytesIO(stream)), reserve_percent=0))
+    list(store(brick, load, io.BytesIO(stream), reserve_percent=0))
 
 
 def leftovers(brick: Path) -> list[Path]:

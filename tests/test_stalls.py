@@ -15,7 +15,7 @@ from holdfast.host import activity, commands, records
 from holdfast.host.activity import Stall
 from holdfast.host.errors import TimedOut
 from holdfast.model.probes import Output, State
-from holdfast.model.progress import COPY_STALL_S, Patience, Progress
+from holdfast.model.progress import COPY_STALL_S, GateClock, Progress
 
 MB = 1_000_000
 STALL = Stall(0.6)
@@ -74,10 +74,10 @@ def test_processor_time_is_counted() -> None:
 
 def failure_time_s(samples: Iterable[Progress], is_copying: bool = False) -> float | None:
     """Return when a gate of 180 s gives up on samples that are 10 s apart."""
-    patience = Patience(180, 0)
+    gate_clock = GateClock(180, 0)
     for number, progress in enumerate(samples):
-        patience.update([("member", progress)], is_copying, 10 * number)
-        if patience.is_over:
+        gate_clock.update([("member", progress)], is_copying, 10 * number)
+        if gate_clock.is_over:
             return 10 * number
     return None
 
@@ -99,10 +99,10 @@ def test_a_full_copy_may_pause_for_longer_but_not_for_ever() -> None:
 
 
 def test_a_gate_shows_rate_and_remaining_time() -> None:
-    patience = Patience(180, 0)
+    gate_clock = GateClock(180, 0)
     for now_s in (0, 10):
-        patience.update([("member", Progress(20 * MB * now_s, 3100 * MB - 10 * MB * now_s))], False, now_s)
-    assert patience.describe(["member"]) == "20 MB/s, 3.0 GB and about 5 min left  0 s / 180 s"
+        gate_clock.update([("member", Progress(20 * MB * now_s, 3100 * MB - 10 * MB * now_s))], False, now_s)
+    assert gate_clock.describe(["member"]) == "20 MB/s, 3.0 GB and about 5 min left  0 s / 180 s"
 
 
 def test_postgres_reports_progress_only_while_it_recovers_or_is_far_behind() -> None:

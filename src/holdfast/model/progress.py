@@ -81,7 +81,7 @@ class Meter:
         return is_less
 
 
-class Patience:
+class GateClock:
     """The clock of a health gate. It begins again whenever a member that the gate waits for advances.
 
     While one receives a full copy of its data, the limit is at least `COPY_STALL_S`.

@@ -12,7 +12,7 @@ from holdfast.model.event import Event
 from holdfast.model.logs import LogLine, LogQuery
 from holdfast.model.member import Member
 from holdfast.model.probes import APPLY, Reading, State
-from holdfast.model.progress import Patience, Progress
+from holdfast.model.progress import GateClock, Progress
 from holdfast.model.task import Pending, in_doubt
 from holdfast.runner import agent
 from holdfast.runner.context import RunContext
@@ -83,23 +83,23 @@ async def wait_for(
     if not watched:
         return {}
     begun = time.monotonic()
-    patience, shown = Patience(ctx.gate_timeout_s, begun), ""
+    gate_clock, shown = GateClock(ctx.gate_timeout_s, begun), ""
     while True:
         readings = await observe_only(ctx, watched)
         pending = {member: readings[member] for member in pending_of(readings)}
         if not pending:
             return readings
         work = await _work_of(ctx, pending)
-        patience.update(work.items(), bool(lasting(pending)), time.monotonic())
+        gate_clock.update(work.items(), bool(lasting(pending)), time.monotonic())
         vital = {member.host for member in pending if ctx.design.components[member.component].vital}
         _refuse_lost(ctx.fleet, vital)
-        if patience.idle_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
+        if gate_clock.idle_s > min(NOT_VITAL_S, ctx.gate_timeout_s) and not vital:
             ctx.say(f"continuing without {_words(pending)}: no customer depends on it")
             return readings
-        if patience.is_over:
-            raise GateError(await _explain(ctx, pending, patience.failure))
+        if gate_clock.is_over:
+            raise GateError(await _explain(ctx, pending, gate_clock.failure))
         words = _words(pending)
-        ctx.tell(Event(f"waiting for {words}  {patience.describe(work)}", {}, words == shown))
+        ctx.tell(Event(f"waiting for {words}  {gate_clock.describe(work)}", {}, words == shown))
         shown = words
         await asyncio.sleep(FIRST_PAUSE_S if time.monotonic() - begun < FIRST_S and not lasting(pending) else PAUSE_S)
 

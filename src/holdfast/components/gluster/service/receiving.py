@@ -13,8 +13,8 @@ import uuid
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from io import BufferedReader
 from pathlib import Path
+from typing import IO
 
 from holdfast.host import files, locks, peers, records
 from holdfast.host.errors import Failed
@@ -87,7 +87,7 @@ def receive(link: socket.socket, load: Load) -> None:
         peers.send(link, Reply(str(error)))
 
 
-def store(brick: Path, load: Load, stream: BufferedReader, reserve_percent: int) -> Iterator[None]:
+def store(brick: Path, load: Load, stream: IO[bytes], reserve_percent: int) -> Iterator[None]:
     """Run the phases of a load, and yield after each. Unless all succeed, nothing of the tree stays.
 
     Raises Failed, OSError, and ValueError for a malformed item.
@@ -125,7 +125,7 @@ def _discard(brick: Path, workspace: Path) -> None:
         handles.remove(brick, workspace)
 
 
-def _unpack(brick: Path, load: Load, stream: BufferedReader) -> None:
+def _unpack(brick: Path, load: Load, stream: IO[bytes]) -> None:
     """Create the items in the workspace. Only directories made here are entered, so no link is followed."""
     open_folders: list[tuple[Path, Item]] = []
     while (line := stream.readline(peers.MAX_LINE_BYTES)) != END:
@@ -158,7 +158,7 @@ def _require_valid(brick: Path, item: Item, open_folders: int) -> None:
         raise ValueError(f"the gfid of {item.name!a} is in use")
 
 
-def _create(path: Path, item: Item, stream: BufferedReader) -> None:
+def _create(path: Path, item: Item, stream: IO[bytes]) -> None:
     if stat.S_ISDIR(item.mode):
         path.mkdir(0o700)
     elif stat.S_ISLNK(item.mode):
@@ -169,7 +169,7 @@ def _create(path: Path, item: Item, stream: BufferedReader) -> None:
                 file.write(_read_exactly(stream, min(CHUNK_BYTES, item.size_bytes - offset)))
 
 
-def _read_exactly(stream: BufferedReader, size_bytes: int) -> bytes:
+def _read_exactly(stream: IO[bytes], size_bytes: int) -> bytes:
     if len(chunk := stream.read(size_bytes)) != size_bytes:
         raise Failed("the sender has given up")
     return chunk

@@ -16,7 +16,7 @@ from itertools import zip_longest
 from holdfast.host import commands, files
 from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls, wait_until
-from holdfast.model.progress import Patience
+from holdfast.model.progress import GateClock
 from holdfast.model.updates import Order, Phase, Turn, Update
 
 from . import apt, gate, queries, restarts
@@ -267,19 +267,19 @@ def _sshd(facts: Facts) -> list[str]:
 
 def _wait(facts: Facts, timeout_s: float, objections: Callable[[ClusterHealth], list[str]]) -> ClusterHealth:
     """Return the first view without objections. Raises Failed. The timeout restarts while a member makes progress."""
-    patience, told, told_s = Patience(timeout_s, time.monotonic()), "", 0.0
+    gate_clock, told, told_s = GateClock(timeout_s, time.monotonic()), "", 0.0
 
     def passes() -> ClusterHealth | None:
         nonlocal told, told_s
         if not (found := objections(view := queries.health(facts))):
             return view
         work, now_s = {member.name: member.work for member in view.sick if member.work}, time.monotonic()
-        patience.update(work.items(), any(member.lasting for member in view.members), now_s)
-        if patience.is_over:
-            raise Failed(f"{patience.failure}: {'; '.join(found)}")
+        gate_clock.update(work.items(), any(member.lasting for member in view.members), now_s)
+        if gate_clock.is_over:
+            raise Failed(f"{gate_clock.failure}: {'; '.join(found)}")
         if found[0] != told or (work and now_s - told_s >= REPORT_S):
             told, told_s = found[0], now_s
-            say(f"waiting: {told}" + (f"  {patience.describe(work)}" if timeout_s < FOREVER else ""))
+            say(f"waiting: {told}" + (f"  {gate_clock.describe(work)}" if timeout_s < FOREVER else ""))
         return None
 
     return wait_until("the cluster's health", passes, FOREVER, PAUSE_S)
