@@ -26,8 +26,8 @@ LISTING = f"cd {FOLDER}; find 1 -type f -printf '%n %m %u ' -exec cat {{}} ';' |
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabCluster]:
     with own_cluster(tmp_path_factory, "folder", f"{SPEC}  backup: {{}}\n", "well") as made:
         made.holdfast("apply", "-y", timeout_s=400)
-        for host in made.hosts:
-            made.inside(host, "systemctl", "stop", TIMER, UPKEEP)
+        # The first host backs up the shared folder.
+        made.inside("a", "systemctl", "stop", TIMER, UPKEEP)
         as_application(made, FILL)
         yield made
 
