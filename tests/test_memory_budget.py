@@ -1,6 +1,8 @@
 """Engines are sized from their server's memory and disk."""
 
 import json
+import sys
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -115,8 +117,7 @@ def test_wal_follows_the_free_space(free_gb: int, size_mb: int) -> None:
 def test_mariadb_gets_only_the_sizes_that_its_files_do_not_set() -> None:
     variables = galera.compute_variables(512, disk_mb=8000, free_mb=7000)
     assert galera.server_options(variables, {"innodb_buffer_pool_size": "1073741824"}) == [
-        f"--max_binlog_total_size={800 * MIB}",
-        "--innodb_temp_data_file_path=ibtmp1:12M:autoextend:max:2048M",
+        f"--max-binlog-total-size={800 * MIB}",
     ]
 
 
@@ -125,28 +126,51 @@ def test_the_binlog_of_a_large_disk_follows_its_free_space(free_mb: int, binlog_
     assert galera.compute_variables(256, 10**6, free_mb)["max_binlog_total_size"] == str(binlog_mb * MIB)
 
 
-def test_the_gcache_grows_with_the_free_space_and_never_shrinks() -> None:
-    assert [galera.gcache_mb(256, free_mb) for free_mb in (100, 7000, 60_000, 10**6)] == [256, 256, 1024, 2048]
-    assert galera.gcache_mb(1024, 100) == 1024
-
-
 def read_cache_facts(cache: str = "") -> Facts:
     text = next(text for text in render_files("a", cache=cache).values() if '"sentinel_port"' in text)
     return records.load(Facts, json.loads(text))
 
 
-def test_all_cache_servers_get_the_share_of_the_smallest_host(monkeypatch: pytest.MonkeyPatch) -> None:
+def resize_cache(monkeypatch: pytest.MonkeyPatch, peers_mb: dict[str, int], primary_mb: int = 256) -> dict[str, str]:
+    """Size a cache from a host of 64 GB; return the sizes that were set. ``peers_mb``: the hosts that answer."""
+    settings = {address: {valkey.TITLE_OPTION: f"host-mb={total_mb}"} for address, total_mb in peers_mb.items()}
+    settings["10.5.0.1"] = {}
+    rewritten = dict[str, str]()
+
+    def ask(address: str, _port: int, _user: str, _config: str, verb: str, *arguments: str, **_: Any) -> str:
+        if verb == "SET":
+            settings[address][arguments[0]] = arguments[1]
+        elif verb == "REWRITE":
+            rewritten[address] = settings[address]["maxmemory"]
+        return settings[address][arguments[0]] if verb == "GET" else "OK"
+
+    def info(address: str) -> dict[str, str]:
+        role, size_mb = ("master", primary_mb) if address == "10.5.0.2" else ("slave", 256)
+        return {"role": role, "maxmemory": str(size_mb * MIB)} if address in settings else {}
+
     monkeypatch.setattr(memory, "total_mb", lambda: 64000)
-    totals_mb = {"10.5.0.1": 64000, "10.5.0.2": 16000, "10.5.0.3": 64000}
-    commands: list[tuple[Any, ...]] = []
-    cache = SimpleNamespace(
-        facts=read_cache_facts(),
-        info=lambda address: {"maxmemory": str(256 * MIB), "total_system_memory": str(totals_mb[address] * MIB)},
-        ask=lambda address, _port, _user, *argv, **_: commands.append((address, *argv)),
-    )
-    valkey.resize(cast(Cache, cache))
-    assert commands[::2] == [(address, "CONFIG", "SET", "maxmemory", "960mb") for address in totals_mb]
-    assert commands[1::2] == [(address, "CONFIG", "REWRITE") for address in totals_mb]
+    monkeypatch.setattr(valkey, "polls", lambda *_: (0 if first else sys.exit() for first in (True, False)))
+    with suppress(SystemExit):
+        valkey.resize(cast(Cache, SimpleNamespace(facts=read_cache_facts(), info=info, ask=ask)))
+    return rewritten
+
+
+def test_all_cache_servers_get_the_share_of_the_smallest_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert list(resize_cache(monkeypatch, {"10.5.0.2": 16000, "10.5.0.3": 64000}).values()) == ["960mb"] * 3
+
+
+def test_a_new_cache_server_takes_the_size_of_the_primary_while_one_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert resize_cache(monkeypatch, {"10.5.0.2": 16000}, primary_mb=960) == {"10.5.0.1": "960mb"}
+
+
+def test_setting_the_default_cache_size_changes_the_configuration() -> None:
+    assert "\nmaxmemory 256mb\n" in "".join(render_files("a", cache="maxmemory: 256mb").values())
+    assert "\nmaxmemory 256mb\n" not in "".join(render_files("a").values())
+
+
+def test_postgres_starts_with_the_facts_of_the_first_version(tmp_path: Path) -> None:
+    postgres.write_local_config(cast(Any, SimpleNamespace(run=str(tmp_path), config="", layer="")))
+    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize(("option", "lines"), [("", ["maxmemory 960mb"]), ("maxmemory: 2gb", [])])

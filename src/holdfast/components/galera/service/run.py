@@ -45,7 +45,7 @@ from .facts import (
 from .peers import states
 from .restore_journal import ended_here, last_restore, write_ended
 from .roles import REPLICA
-from .sizing import gcache_option, measure_variables, server_options
+from .sizing import measure_variables, server_options
 from .state import DONE, RESTORED, SEED, MemberState, Restore, Seeding, sparse, state_from
 
 SERVER = "/usr/sbin/mariadbd"
@@ -84,7 +84,8 @@ def main(facts: Facts) -> None:
     publish(facts, starting)
     make_whole(DATA)
     reset_replication(DATA)
-    cluster, position = recovered(*server_options(measure_variables(facts), read_options(facts.parameters)))
+    sizes = server_options(measure_variables(facts), read_options(facts.parameters))
+    cluster, position = recovered(*sizes)
     begin, ended = f"{cluster}:{position}", ended_here(facts)
     if cluster in ended and is_restored(cluster, restore := last_restore()):
         # These data go on as a cluster of their own, which gets its name when it starts.
@@ -100,8 +101,6 @@ def main(facts: Facts) -> None:
     joiner_pid = None if BOOTSTRAP in options else os.getpid()
     publish(facts, replace(starting, failed=failed, begun_s=time.monotonic(), joiner_pid=joiner_pid))
     os.environ["BASH_ENV"] = SST_ENVIRONMENT
-    configured = read_options(facts.parameters)
-    sizes = [*server_options(measure_variables(facts), configured), gcache_option(configured)]
     # `restore --survivor` brings only the Python modules to a host of version 1.0.0.
     command = [LOG_FILTER, SERVER] if Path(LOG_FILTER).exists() else [SERVER]
     os.execv(command[0], [*command, f"--wsrep-start-position={begin}", *sizes, *options])  # noqa: S606

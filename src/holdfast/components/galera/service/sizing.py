@@ -1,6 +1,5 @@
 """The variables that follow this member's memory and disk. They are computed when the server starts."""
 
-import re
 import shutil
 from collections.abc import Mapping
 
@@ -11,26 +10,15 @@ from .facts import DATA, Facts
 
 # The usual size, and the largest one on a disk with much free space.
 BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
-TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
-# A start reads the whole gcache.
-GCACHE_MB, MAX_GCACHE_MB = 256, 2048
 
 
 def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, str]:
     """Return the variables for a member with this share of the memory, and this disk."""
     binlog_mb = min(disk_mb // 10, max(BINLOG_MB, free_mb // 10), MAX_BINLOG_MB)
-    temp_tables_mb = min(max(TEMP_TABLES_MB, free_mb // 16), MAX_TEMP_TABLES_MB)
     return {
         "innodb_buffer_pool_size": str(share_mb * MIB),
         "max_binlog_total_size": str(binlog_mb * MIB),
-        "innodb_temp_data_file_path": f"ibtmp1:12M:autoextend:max:{temp_tables_mb}M",
     }
-
-
-def gcache_mb(current_mb: int, free_mb: int) -> int:
-    """Return the size of the gcache. It never shrinks, which would drop what a returning member needs."""
-    wanted_mb = min(max(GCACHE_MB, free_mb // 50), MAX_GCACHE_MB)
-    return max(current_mb, wanted_mb // GCACHE_MB * GCACHE_MB)
 
 
 def measure_variables(facts: Facts) -> dict[str, str]:
@@ -41,13 +29,4 @@ def measure_variables(facts: Facts) -> dict[str, str]:
 
 def server_options(variables: Mapping[str, str], configured: Mapping[str, str]) -> list[str]:
     """Return ``variables`` as command line options, except those that the option files set."""
-    return [f"--{name}={value}" for name, value in variables.items() if name not in configured]
-
-
-def gcache_option(configured: Mapping[str, str]) -> str:
-    """Return the option that repeats the configured provider options, with this disk's gcache. Raises OSError."""
-    gcache = DATA / "galera.cache"
-    current_mb = gcache.stat().st_size // MIB if gcache.exists() else 0
-    size_mb = gcache_mb(current_mb, shutil.disk_usage(DATA).free // MIB)
-    options = configured["wsrep_provider_options"].strip('"')
-    return "--wsrep_provider_options=" + re.sub(r"gcache\.size=\w+", f"gcache.size={size_mb}M", options)
+    return [f"--{name.replace('_', '-')}={value}" for name, value in variables.items() if name not in configured]
