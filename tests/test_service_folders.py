@@ -141,11 +141,11 @@ def test_files_come_back_by_the_hand_of_their_owner(own: Path, tmp_path: Path) -
 
 def test_a_restore_brings_what_differs_and_no_more() -> None:
     found = [("/a", "restored"), ("/a/old", "unchanged"), ("/a/new [1]\n", "restored"), ("/empty", "restored")]
-    assert placing.wanted([{"item": item, "action": action} for item, action in found]) == ["/a/new??1??", "/empty"]
+    assert placing.wanted([placing.Difference(action, item) for item, action in found]) == ["/a/new??1??", "/empty"]
 
 
 @pytest.mark.parametrize(("unchanged", "patterns"), [([], ["/*"]), (["/2026/02/old"], ["/2026/01"])])
 def test_one_pattern_restores_a_whole_directory(unchanged: list[str], patterns: list[str]) -> None:
-    found = [{"item": item, "action": "unchanged"} for item in unchanged]
-    found += [{"item": f"/2026/01/{number}", "action": "restored"} for number in range(5)]
-    assert placing.wanted([*found, {"item": "/2026", "action": "restored"}]) == patterns
+    found = [placing.Difference("unchanged", item) for item in unchanged]
+    found += [placing.Difference("restored", f"/2026/01/{number}") for number in range(5)]
+    assert placing.wanted([*found, placing.Difference("restored", "/2026")]) == patterns

@@ -16,6 +16,7 @@ from holdfast.host.restore_tests import RestoreTest, attempt
 from holdfast.model.backup_schedule import DAY_S, WEEK_S, is_due
 
 from . import local_copy, receipts
+from .placing import LOADED
 from .progress import ROOT
 from .repository import (
     INCOMPLETE,
@@ -38,6 +39,8 @@ STOP_TIMEOUT_S = 600.0
 # The last verification of each repository, in a file of its own: one may take hours, and holds no lock.
 CHECKS = ROOT / "checks.json"
 INODES = "inodes"
+# At the top of a folder: files that a restore or an import has not put in place yet.
+STAGING = (LOADED, ".import-new")
 # FOLDER… -- COMMAND…
 FOLLOW_NO_LINK = (
     'until [ "$1" = -- ]; do mount --rbind -o nosymfollow=recursive "$1" "$1"; shift; done; shift; exec "$@"'
@@ -88,7 +91,8 @@ def back_up_one(own: Application, host: str, repository: Repository, wait: str, 
     tagged = ",".join((*tags, *((f"{INODES}={inodes(own)}",) if own.shared else ())))
     # The scan only serves a progress bar.
     options = ("--no-scan", f"--exclude-larger-than={disk_bytes(folders)}", "--host", host, "--tag", tagged)
-    arguments = (wait, "backup", "--json", "--quiet", *options, *folders)
+    excludes = [f"--exclude={folder}/{name}" for folder in folders for name in STAGING]
+    arguments = (wait, "backup", "--json", "--quiet", *options, *excludes, *folders)
     last_id = parent_file(repository, tags[0], host)
     # Once a day it goes through the mount all the same, and so depends on no single disk.
     if own.shared and not local_copy.is_mount_due(last_id) and (copy := current_copy(own)):
@@ -97,10 +101,20 @@ def back_up_one(own: Application, host: str, repository: Repository, wait: str, 
         wrapper = local_copy.reading_from(copy, without_links(own))
         result, snapshot_id = make_snapshot(repository, arguments, wrapper, last_local_id)
         # One that is not sound gets no receipt, and so is no backup.
-        if not snapshot_id or local_copy.is_sound(copy, repository, snapshot_id, begun):
+        if is_complete_read(repository, result) and local_copy.is_sound(copy, repository, snapshot_id, begun):
             sign(repository, wait, tags[0], result, snapshot_id)
             return
     sign(repository, wait, tags[0], *make_snapshot(repository, arguments, without_links(own), last_id))
+
+
+def is_complete_read(repository: Repository, result: commands.Result) -> bool:
+    """Return whether a backup of the local copy has saved every file; if not, print why."""
+    try:
+        checked(repository, result)
+    except Failed as error:
+        print(f"the shared files are read again through their mount: {error}")
+        return False
+    return True
 
 
 def current_copy(own: Application) -> LocalCopy | None:

@@ -5,11 +5,13 @@ import os
 import re
 import shutil
 import stat
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import NamedTuple
 
 from holdfast.host import commands, disks
 from holdfast.host.activity import DATA_STALL
@@ -24,8 +26,14 @@ BESIDE = "restoring-"
 # In a shared folder: where a bulk load delivers them.
 LOADED = ".import-restored"
 NOGROUP = 65534
-# A line of restic's JSON about one file.
-Difference = dict[str, Any]
+
+
+class Difference(NamedTuple):
+    """What restic would do to one file. A restore may hold millions of these."""
+
+    action: str
+    item: str
+    size_bytes: int = 0
 
 
 class NoSpaceError(Failed):
@@ -39,31 +47,39 @@ def put_back(
     how: tuple[str, ...],
     owner: os.stat_result,
     bulk_load: tuple[str, ...] = (),
+    snapshot_bytes: int = 0,
 ) -> None:
     """Put files into a folder of an application that may run: what it can turn into a link, root does not write to.
 
     restic only tells what differs, and restores that beside it. The application's own user moves it there.
-    ``bulk_load``: for a shared folder, the command that copies a whole directory into it. Raises Failed, and
-    NoSpaceError before any file is changed.
+    ``bulk_load``: for a shared folder, the command that copies a whole directory into it. ``snapshot_bytes``: the
+    size of all folders in the snapshot, if known. Raises Failed, and NoSpaceError before any file is changed.
     """
     if bulk_load:
         # Left by a restore that was killed.
         as_owner(owner, folder, lambda: clear(Path(LOADED)))
-    found = differences(repository, *what, "--target", str(folder), *how)
-    gone = [each["item"] for each in found if each["action"] == "deleted"]
     # Those of a restore that was killed: only one runs at a time.
     for left in ROOT.glob(f"{BESIDE}*"):
         clear(left)
-    require_room(found, ROOT, folder)
+    # If the snapshot does not fit, this folder's part of it still may.
+    is_whole = snapshot_bytes > 0 and is_empty(folder) and not space_shortage(snapshot_bytes, ROOT, folder)
+    found = [] if is_whole else differences(repository, *what, "--target", str(folder), *how)
+    gone = [entry.item for entry in found if entry.action == "deleted"]
+    size_bytes = sum(entry.size_bytes for entry in found if entry.action in ("restored", "updated"))
+    if shortage := space_shortage(size_bytes, ROOT, folder):
+        raise NoSpaceError(shortage)
+    patterns = wanted(found)
+    # restic needs the memory now.
+    del found
     with TemporaryDirectory(dir=ROOT, prefix=BESIDE) as name:
-        if patterns := wanted(found):
-            Path(name, "patterns").write_text("".join(f"{each}\n" for each in patterns))
-            beside, chosen = Path(name, "files"), ("--include-file", f"{name}/patterns")
-            restic(repository, *what, "--quiet", "--target", str(beside), *chosen)
-        else:
-            (beside := Path(name, "files")).mkdir()
+        (beside := Path(name, "files")).mkdir()
+        if is_whole:
+            restic(repository, *what, "--quiet", "--target", str(beside))
+        elif patterns:
+            Path(name, "patterns").write_text("".join(f"{pattern}\n" for pattern in patterns))
+            restic(repository, *what, "--quiet", "--target", str(beside), "--include-file", f"{name}/patterns")
         commands.output(("chown", "-hR", f"{owner.st_uid}:{owner.st_gid}", "--", beside), DATA_STALL)
-        is_loaded = bool(patterns and bulk_load) and try_bulk_load(bulk_load, beside, folder / LOADED)
+        is_loaded = bool(bulk_load) and not is_empty(beside) and try_bulk_load(bulk_load, beside, folder / LOADED)
 
         def publish() -> None:
             if is_loaded:
@@ -84,28 +100,47 @@ def try_bulk_load(command: tuple[str, ...], source: Path, target: Path) -> bool:
     return result.ok
 
 
-def require_room(found: list[Difference], *folders: Path) -> None:
-    """Raise NoSpaceError unless the files that differ fit on each folder's disk, with a reserve for databases."""
-    size_bytes = sum(each.get("size", 0) for each in found if each["action"] in ("restored", "updated"))
+def is_empty(folder: Path) -> bool:
+    """Return whether a folder is empty or does not exist."""
+    return not folder.is_dir() or not any(folder.iterdir())
+
+
+def space_shortage(size_bytes: int, *folders: Path) -> str:
+    """Return why files of this size do not fit on each folder's disk, with a reserve for databases; else ""."""
     needed_mib = size_bytes // disks.MIB + disks.ROOM_MIB
     for folder in folders:
         if size_bytes and (why := disks.lacks_room(folder, needed_mib)):
-            raise NoSpaceError(
-                f"the restore needs {needed_mib} MB in {folder}, but {why}; make room, and run it again"
-            )
+            return f"the restore needs {needed_mib} MB in {folder}, but {why}; make room, and run it again"
+    return ""
 
 
 def differences(repository: Repository, *words: str) -> list[Difference]:
     """Return what restic would do to each file. Raises Failed."""
-    done = run(repository, *words, "--dry-run", "--json", "-vv")
-    messages = [json.loads(line) for line in (done.stdout + done.stderr).splitlines() if line.startswith("{")]
-    # It stumbles over a file where a directory was, and would go on.
-    wrong = [
-        each | {"action": "restored"} for each in messages if each["message_type"] == "error" and each.get("item")
-    ]
-    if not done.ok and not wrong:
-        raise Failed(f"{repository.place}: {(done.stderr.strip() or 'no answer').splitlines()[-1]}")
-    return [each for each in messages if each["message_type"] == "verbose_status"] + wrong
+    reading, writing = os.pipe()
+    with ThreadPoolExecutor(1) as pool, os.fdopen(reading, encoding="utf-8", errors="replace") as output:
+        found = pool.submit(parse_differences, output)
+        # A reader that has failed must not leave restic waiting.
+        found.add_done_callback(lambda _: output.close())
+        with os.fdopen(writing, "wb") as pipe:
+            result = run(repository, *words, "--dry-run", "--json", "-vv", stdout=pipe)
+        entries = found.result()
+    errors = parse_differences(result.stderr.splitlines())
+    if not result.ok and not errors:
+        raise Failed(f"{repository.place}: {(result.stderr.strip() or 'no answer').splitlines()[-1]}")
+    entries += errors
+    return entries
+
+
+def parse_differences(lines: Iterable[str]) -> list[Difference]:
+    """Return the files that the JSON lines of a dry run name."""
+    found = []
+    for message in (json.loads(line) for line in lines if line.startswith("{")):
+        if message["message_type"] == "verbose_status":
+            found.append(Difference(sys.intern(message["action"]), message["item"], message.get("size", 0)))
+        elif message["message_type"] == "error" and message.get("item"):
+            # restic stumbles over a file where a directory was, and would go on.
+            found.append(Difference("restored", message["item"]))
+    return found
 
 
 def wanted(found: list[Difference]) -> list[str]:
@@ -113,14 +148,14 @@ def wanted(found: list[Difference]) -> list[str]:
 
     restic tries every pattern on every file, so one pattern stands for a directory in which all files are wanted.
     """
-    unchanged = (PurePath(entry["item"]) for entry in found if entry["action"] == "unchanged")
+    unchanged = (PurePath(entry.item) for entry in found if entry.action == "unchanged")
     mixed = {PurePath("/"), *(parent for path in unchanged for parent in path.parents)}
-    paths = (PurePath(entry["item"]) for entry in found if entry["action"] in ("restored", "updated"))
+    paths = (PurePath(entry.item) for entry in found if entry.action in ("restored", "updated"))
     tops = set[PurePath]()
     for path in paths:
         if path not in mixed:
             tops.add(next(top for top in (*reversed(path.parents), path) if top not in mixed))
-    if tops and not any(entry["action"] == "unchanged" for entry in found):
+    if tops and not any(entry.action == "unchanged" for entry in found):
         return ["/*"]
     # Patterns have no safe way to say these characters; one that fits too much brings what was there then anyway.
     return sorted(re.sub(r"[^\w./-]", "?", str(top)) for top in tops)

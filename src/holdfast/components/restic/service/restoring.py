@@ -17,7 +17,7 @@ from holdfast.host.waiting import polls
 from holdfast.model.backup_schedule import DAY_S, utc
 
 from .backups import back_up, differ, start_upkeep, without_links
-from .placing import NoSpaceError, differences, put_back
+from .placing import NoSpaceError, differences, is_empty, put_back
 from .progress import ROOT, interrupted, mark, progress, record
 from .receipts import INCOMPLETE, REPAIRED, UNSIGNED
 from .repository import SHORT_LOCK_WAIT, UNDO, Listing, Snapshot, listings, lock_option, restic, snapshots
@@ -48,11 +48,6 @@ def first(name: str, may_be_empty: bool = False) -> None:
         print(f"the files of {name} are those of {utc(found[1].begun)}, from {found[0].place}", *notes, sep="; ")
     mark(name)
     start_upkeep()
-
-
-def is_empty(folder: Path) -> bool:
-    """Tell whether a folder has nothing in it, or is not there."""
-    return not folder.is_dir() or not any(folder.iterdir())
 
 
 def last_backup(name: str, may_be_empty: bool) -> tuple[Repository, Snapshot] | None:
@@ -203,7 +198,7 @@ def is_in_place(repository: Repository, backup: Snapshot, own: Application) -> b
     how = (lock_option(repository), "restore", "--overwrite=always", "--delete")
     return all(
         # Directories and links are always "restored".
-        each["action"] in ("unchanged", "restored") and os.path.lexists(folder + each["item"])
+        each.action in ("unchanged", "restored") and os.path.lexists(folder + each.item)
         for folder in own.folders
         if folder in backup.paths
         for each in differences(repository, *how, f"{backup.id}:{folder}", "--target", folder)
@@ -254,16 +249,16 @@ def restore_folders(
         what = (lock_option(repository), "restore", "--sparse", f"{backup.id}:{source}")
         if missing:
             found = differences(repository, *what, "--target", folder, *how)
-            count = sum(not os.path.lexists(folder + item) for item in {each["item"] for each in found})
+            count = sum(not os.path.lexists(folder + item) for item in {each.item for each in found})
             notes.append(f"restored in {folder}: {count}" if count else f"nothing was restored in {folder}")
         bulk_load = own.bulk_load if folder in own.shared else ()
         if state.exists() and (owner := state.lstat()).st_uid:
-            put_back(repository, what, Path(folder), how, owner, bulk_load)
+            put_back(repository, what, Path(folder), how, owner, bulk_load, backup.data_bytes)
             continue
         # The application has never run here, but writes to a shared folder from other hosts.
         if bulk_load:
             with suppress(NoSpaceError):
-                put_back(repository, what, Path(folder), how, Path(folder).stat(), bulk_load)
+                put_back(repository, what, Path(folder), how, Path(folder).stat(), bulk_load, backup.data_bytes)
                 continue
         # In place: a new server may have no room for the whole folder beside it.
         Path(folder).mkdir(parents=True, exist_ok=True)
