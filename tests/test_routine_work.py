@@ -6,6 +6,8 @@ import shutil
 import time
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from typing import IO
 
 import pytest
 
@@ -13,10 +15,11 @@ from holdfast.components.gluster.service import comparison, scrubbing
 from holdfast.components.gluster.service.comparison import Mounts
 from holdfast.components.gluster.service.currency import is_confirmed
 from holdfast.components.gluster.service.witness import Witness
-from holdfast.components.restic.service import backups, local_copy, settings
+from holdfast.components.restic.service import backups, local_copy, placing, settings
 from holdfast.components.rsync.service import changes, copying
 from holdfast.host import commands, records
 from holdfast.model.backup_schedule import DAY_S
+from holdfast.moving.uploads import INCOMING
 
 SERVING = Witness("b", "a", is_serving=True)
 ODD_NAMES = ("#hash", "new\nline", "star*[", "back\\slash", "both\\*", "\\#012", "- dash", os.fsdecode(b"\xff"))
@@ -76,6 +79,16 @@ def test_a_partial_scrub_forgets_no_difference_and_postpones_no_full_one(bricks:
     assert partial.ended_at > partial.last_full_at() == full.ended_at
 
 
+@pytest.mark.usefixtures("bricks")
+def test_a_repeated_request_does_not_make_a_due_scrub_younger(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scrubbing, "facts", lambda: SimpleNamespace(servers="abc"))
+    monkeypatch.setattr(commands, "systemctl", lambda *_, **__: None)
+    scrubbing.DUE.write_text(scrubbing.UNCLEAN)
+    os.utime(scrubbing.DUE, (0, 1000))
+    scrubbing.request(scrubbing.next_cause())
+    assert scrubbing.DUE.stat().st_mtime == 1000
+
+
 def test_a_full_scrub_rests_and_heals_in_batches(bricks: Mounts, monkeypatch: pytest.MonkeyPatch) -> None:
     rests = list[float]()
     monkeypatch.setattr(comparison, "MAX_DIFFERENCES", 1)
@@ -107,28 +120,32 @@ def test_an_inode_that_two_files_had_during_a_backup_is_found(nodes: list[tuple[
 
 
 @pytest.mark.parametrize(
-    ("is_current", "is_sound", "mount_age_s", "read", "signed"),
+    ("is_current", "outcome", "mount_age_s", "read", "signed"),
     [
-        ("true", True, 0, ["copy"], "copy"),
-        ("false", True, 0, ["mount"], "mount"),
-        ("true", False, 0, ["copy", "mount"], "mount"),
-        ("true", True, DAY_S, ["mount"], "mount"),
+        ("true", "sound", 0, ["copy"], "copy"),
+        ("false", "sound", 0, ["mount"], "mount"),
+        ("true", "unsound", 0, ["copy", "mount"], "mount"),
+        ("true", "incomplete", 0, ["copy", "mount"], "mount"),
+        ("true", "failed", 0, ["copy", "mount"], "mount"),
+        ("true", "sound", DAY_S, ["mount"], "mount"),
     ],
 )
 def test_a_backup_reads_the_local_copy_only_while_it_can_be_trusted(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     is_current: str,
-    is_sound: bool,
+    outcome: str,
     mount_age_s: float,
     read: list[str],
     signed: str,
 ) -> None:
     sources, receipts = list[str](), list[str]()
 
-    def make_snapshot(_repository: object, _arguments: object, wrapper: tuple[str, ...], _: Path) -> tuple[None, str]:
+    def make_snapshot(_place: object, arguments: list[str], wrapper: tuple[str, ...], _: Path) -> tuple[object, str]:
+        assert {f"--exclude={tmp_path}/{name}" for name in (placing.LOADED, INCOMING)} <= set(arguments)
         sources.append("copy" if "/copy" in wrapper else "mount")
-        return None, sources[-1]
+        exit_code = {"incomplete": 3, "failed": 1}.get(outcome, 0)
+        return commands.Result("restic", exit_code, stderr="error: read x: input/output error"), sources[-1]
 
     place, parent = settings.Repository("b", ""), tmp_path / "parent"
     copy = settings.LocalCopy("/copy", str(tmp_path), (is_current,))
@@ -138,10 +155,31 @@ def test_a_backup_reads_the_local_copy_only_while_it_can_be_trusted(
     monkeypatch.setattr(backups, "parent_file", lambda *_: parent)
     monkeypatch.setattr(backups, "make_snapshot", make_snapshot)
     monkeypatch.setattr(backups, "sign", lambda *arguments: receipts.append(arguments[-1]))
-    monkeypatch.setattr(local_copy, "is_sound", lambda *_: is_sound)
+    monkeypatch.setattr(local_copy, "is_sound", lambda *_: outcome != "unsound")
     folders = (str(tmp_path),)
     backups.back_up_one(settings.Application(folders, "app", folders), "a", place, "", ("app",))
     assert (sources, receipts) == (read, [signed])
+
+
+def test_a_dry_run_is_read_from_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
+    def run(*_: object, stdout: IO[bytes]) -> commands.Result:
+        stdout.write(b'{"message_type": "verbose_status", "action": "updated", "item": "/a", "size": 7}\n' * 5000)
+        return commands.Result("restic", 1, stderr='{"message_type": "error", "item": "/b"}')
+
+    monkeypatch.setattr(placing, "run", run)
+    found = placing.differences(settings.Repository("b", ""))
+    assert found == [placing.Difference("updated", "/a", 7)] * 5000 + [placing.Difference("restored", "/b")]
+
+
+def test_an_empty_folder_is_restored_without_a_dry_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    calls = list[tuple[str, ...]]()
+    monkeypatch.setattr(placing, "ROOT", tmp_path)
+    monkeypatch.setattr(placing, "space_shortage", lambda *_: "")
+    monkeypatch.setattr(placing, "as_owner", lambda *_: None)
+    monkeypatch.setattr(placing, "restic", lambda _, *arguments: calls.append(arguments[:-1]))
+    monkeypatch.setattr(placing, "differences", lambda *_: pytest.fail("a dry run"))
+    placing.put_back(settings.Repository("b", ""), ("restore",), tmp_path / "new", (), tmp_path.stat(), (), 100)
+    assert calls == [("restore", "--quiet", "--target")]
 
 
 def contents(folder: Path) -> dict[Path, str | None]:

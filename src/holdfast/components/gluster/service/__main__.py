@@ -89,6 +89,7 @@ def main(*words: str) -> None:
             case ("upkeep", unit):
                 upkeep(unit)
             case ("scrub",):
+                scrubbing.exit_on_stall()
                 scrubbing.scrub()
             case ("relay", port):
                 relay(int(port))

@@ -1,6 +1,7 @@
 """When the bricks are compared (a scrub), and what came of it."""
 
 import errno
+import os
 import re
 import stat
 import tempfile
@@ -12,8 +13,10 @@ from itertools import chain
 from pathlib import Path
 
 from holdfast.host import commands, files, records
+from holdfast.host.activity import DATA_STALL, StallWatch
 from holdfast.host.errors import Failed
-from holdfast.host.waiting import holds_within
+from holdfast.host.peers import background
+from holdfast.host.waiting import FOREVER, holds_within, polls
 
 from . import comparison, handles
 from .entries import last_served_at, unless_gone, walk
@@ -67,7 +70,8 @@ def request(cause: str) -> None:
     if len(facts().servers) > 1:
         if cause == UNCLEAN and due_cause() != UNCLEAN:
             records.write(TORN_SINCE, last_served_at(Path(facts().copy)) - TORN_WITHIN_S)
-        if cause == UNCLEAN or not DUE.exists():
+            files.replace(DUE, cause)
+        elif not DUE.exists():
             files.replace(DUE, cause)
         commands.systemctl("start", "--no-block", UNIT, timeout_s=COMMAND_TIMEOUT_S)
 
@@ -132,6 +136,20 @@ def restore_handles() -> None:
     with _own_brick() as own:
         for path in handles.restore(own)[:NAMED]:
             print(f"handle restored: {path!a}")
+
+
+def exit_on_stall() -> None:
+    """Have this process end once it has done no work for `DATA_STALL`. The scrub then stays due."""
+    watch = StallWatch(os.getpid(), DATA_STALL)
+
+    def enforce() -> None:
+        for _ in polls(FOREVER, watch.interval_s):
+            if watch.has_stalled():
+                print(f"the scrub made no progress for {DATA_STALL.seconds:g} s", flush=True)
+                # An orderly exit would wait for the readers that hang. systemd ends the clients.
+                os._exit(1)
+
+    background(enforce)
 
 
 def scrub() -> None:
