@@ -94,6 +94,22 @@ def test_a_trickle_a_crash_loop_and_a_flicker_are_no_progress() -> None:
     assert failure_time_s(Progress(left=5 + step % 2) for step in range(1000))
 
 
+def test_a_replica_that_falls_further_behind_makes_no_progress() -> None:
+    assert failure_time_s(Progress(50 * MB * step, MB * (100 + step)) for step in range(1000)) == 190
+    assert failure_time_s(Progress(50 * MB * step, MB * (100 + step + step % 2 * 9)) for step in range(1000)) == 190
+
+
+def test_a_second_phase_has_its_own_remainder() -> None:
+    phase = [Progress(50 * MB * step, 50 * MB * (100 - step)) for step in range(100)]
+    assert failure_time_s(phase * 2) is None
+
+
+def test_a_queue_of_files_may_grow_or_move_within_its_bounds() -> None:
+    assert failure_time_s(Progress(0, 30 * step, "files") for step in range(1000)) is None
+    assert failure_time_s(Progress(0, 30 * (step % 50), "files") for step in range(1000)) is None
+    assert failure_time_s(Progress(0, 500 + step % 5, "files") for step in range(1000))
+
+
 def test_a_full_copy_may_pause_for_longer_but_not_for_ever() -> None:
     assert failure_time_s([Progress(MB)] * 1000, is_copying=True) == COPY_STALL_S + 10
 

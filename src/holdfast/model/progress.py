@@ -4,23 +4,25 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-# An engine that only waits, or tries to start again and again, writes less than this.
+# An engine that is only waiting, or is in a restart loop, writes less than this.
 MIN_BYTES_PER_S = 200_000
-# A count may begin again this many times, as with each phase of a recovery. A crash loop does so without end.
+# A counter may reset this often, as it does in each phase of a recovery. A crash loop would reset it endlessly.
 MAX_RESTARTS = 5
+# A queue of files that has grown or shrunk by this many is being worked on: copying a directory adds its entries.
+MIN_QUEUE_CHANGE = 100
 # Rates are averages over this time, and are shown once they cover `MIN_RATE_WINDOW_S`.
 RATE_WINDOW_S, MIN_RATE_WINDOW_S = 30.0, 2.0
-# A full copy may pause for long, as for its source's checkpoint.
+# A full copy may pause for a long time, for example during a checkpoint on its source.
 COPY_STALL_S = 1800.0
 _UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far some work is.
+    """The progress of some work.
 
-    ``done_bytes``: a count that rises with the work. If an engine has none, gates fill in the disk traffic of the
-    member's units. ``left``: what remains, if that is known; in bytes, unless ``unit`` names something else.
+    ``done_bytes``: a counter that rises with the work. If an engine has none, gates fill in the disk traffic of the
+    member's units. ``left``: the remaining amount, if known; in bytes, unless ``unit`` names another unit.
     """
 
     done_bytes: int | None = None
@@ -29,12 +31,13 @@ class Progress:
 
 
 class Meter:
-    """Follows one piece of work. Times are seconds on any clock that never jumps."""
+    """Tracks the progress of one piece of work. Times are seconds on any monotonic clock."""
 
     def __init__(self) -> None:
         self._samples = deque[tuple[float, Progress]]()
         self._mark: tuple[float, int] | None = None
         self._least_left = self._most_left = -1
+        self._marked_left: int | None = None
         self._restarts = 0
 
     def advances(self, progress: Progress, now_s: float) -> bool:
@@ -43,11 +46,16 @@ class Meter:
         while len(self._samples) > 2 and now_s - self._samples[1][0] >= RATE_WINDOW_S:
             self._samples.popleft()
         has_done_more = progress.done_bytes is not None and self._has_done_more(progress.done_bytes, now_s)
-        has_less_left = progress.left is not None and self._has_less_left(progress.left)
-        return has_done_more or has_less_left
+        if progress.left is None:
+            return has_done_more
+        has_less_left = self._has_less_left(progress.left)
+        if not progress.unit:
+            # A replica that falls ever further behind also receives bytes.
+            return has_less_left
+        return self._has_queue_moved(progress.left) or has_done_more or has_less_left
 
     def pace(self) -> str:
-        """Return the recent rate, the remainder and its time, as far as they are known; "" if none is."""
+        """Format the recent rate, the remaining amount and the remaining time, as far as known; "" if none is."""
         if not self._samples:
             return ""
         (first_s, first), (last_s, last) = self._samples[0], self._samples[-1]
@@ -71,6 +79,8 @@ class Meter:
         # A small drop is only a helper process that has ended.
         if marked_bytes - done_bytes > MIN_BYTES_PER_S * RATE_WINDOW_S and self._restarts < MAX_RESTARTS:
             self._mark, self._restarts = (now_s, done_bytes), self._restarts + 1
+            # The new phase has its own remainder.
+            self._most_left = -1
         return False
 
     def _has_less_left(self, left: int) -> bool:
@@ -78,13 +88,23 @@ class Meter:
             # More work was found. Going up and down within known bounds is no progress.
             self._least_left = self._most_left = left
         is_less, self._least_left = left < self._least_left, min(self._least_left, left)
-        return is_less
+        # A remainder that grows in waves also falls after each crest.
+        earlier = [sample.left for _, sample in self._samples if sample.left is not None][:-1]
+        return is_less and left < min(earlier, default=0)
+
+    def _has_queue_moved(self, left: int) -> bool:
+        if self._marked_left is None:
+            self._marked_left = left
+        has_moved = abs(left - self._marked_left) >= MIN_QUEUE_CHANGE
+        if has_moved:
+            self._marked_left = left
+        return has_moved
 
 
 class GateClock:
-    """The clock of a health gate. It begins again whenever a member that the gate waits for advances.
+    """The clock of a health gate. It restarts whenever a member that the gate waits for makes progress.
 
-    While one receives a full copy of its data, the limit is at least `COPY_STALL_S`.
+    While a member receives a full copy of its data, the limit is at least `COPY_STALL_S`.
     """
 
     def __init__(self, timeout_s: float, now_s: float) -> None:
@@ -100,7 +120,7 @@ class GateClock:
                 self._advanced_s = now_s
         if is_copying:
             self._copied_s = now_s
-        # What follows a copy gets the whole timeout, however quiet the end of the copy was.
+        # The phase after a copy gets the whole timeout, even if the copy ended with a long pause.
         self.idle_s = now_s - (self._advanced_s if is_copying else max(self._advanced_s, self._copied_s))
         self.limit_s = max(self._timeout_s, COPY_STALL_S) if is_copying else self._timeout_s
 
@@ -111,18 +131,18 @@ class GateClock:
 
     @property
     def failure(self) -> str:
-        """The beginning of the error when it is over."""
+        """The beginning of the error message for a timeout."""
         since = " of the last progress" if self._advanced_s > self._begun_s else ""
         return f"not healthy within {self.limit_s:g} s{since}"
 
     def describe(self, names: Iterable[str]) -> str:
-        """Return the pace of some members, then the time without progress and its limit."""
+        """Format the pace of the named members, then the time without progress and its limit."""
         paces = "; ".join(filter(None, (self._meters[name].pace() for name in names if name in self._meters)))
         return f"{paces}  {self.idle_s:.0f} s / {self.limit_s:.0f} s".lstrip()
 
 
 def size_words(size_bytes: float) -> str:
-    """Return a size with three digits or fewer before its unit."""
+    """Format a size with at most three digits before its unit."""
     for unit in _UNITS:
         if size_bytes < 1000 or unit == _UNITS[-1]:
             return f"{size_bytes:.0f} {unit}" if unit == "B" or size_bytes >= 10 else f"{size_bytes:.1f} {unit}"
@@ -131,5 +151,5 @@ def size_words(size_bytes: float) -> str:
 
 
 def time_words(seconds: float) -> str:
-    """Return a remaining time in seconds or minutes."""
+    """Format a remaining time in seconds or minutes."""
     return f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} min"
