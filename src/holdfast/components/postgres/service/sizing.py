@@ -60,6 +60,9 @@ def write_local_config(facts: Facts) -> None:
 
     Not ALTER SYSTEM, as for the others: a clone or a restore would carry the value to a smaller host.
     """
+    # The facts of version 1.0.0 name no file, and its unit does not read the folder.
+    if not facts.config:
+        return
     folder = Path(facts.run, "config")
     parameters = {"shared_buffers": f"{memory.share_mb(facts.layer)}MB"}
     files.make_folder(folder)

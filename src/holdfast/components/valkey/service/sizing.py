@@ -4,17 +4,22 @@ A replica ignores its own limit and keeps all that its primary has, so no server
 runs after each start of a server, which covers a host that joins or was resized.
 """
 
+import re
 import sys
 from collections.abc import Mapping
 
 from holdfast.host import memory
 from holdfast.host.disks import MIB
+from holdfast.host.errors import Failed
 from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.memory_budget import divide
 
 from .cache import Cache, Facts, carry_out, everywhere
 
 POLL_S, TIMEOUT_S = 5.0, 5.0
+# INFO knows nothing of a container's limit, so each server publishes its host's memory in its process title: a free
+# text that applications cannot set.
+TITLE_OPTION, TITLE = "proc-title-template", "{title} {listen-addr} {server-mode} host-mb="
 
 
 def common_size_mb(facts: Facts, totals_mb: Mapping[str, int]) -> int:
@@ -22,30 +27,52 @@ def common_size_mb(facts: Facts, totals_mb: Mapping[str, int]) -> int:
     return min(divide(totals_mb[address], claims)[facts.layer] for address, claims in facts.claims.items())
 
 
+def configure(cache: Cache, address: str, *arguments: str) -> str:
+    """Send a CONFIG command to a server, and return its answer. Raises Failed."""
+    return cache.ask(address, cache.facts.port, "operator", "CONFIG", *arguments, timeout_s=TIMEOUT_S)
+
+
+def published_total_mb(cache: Cache, address: str) -> int:
+    """Return the memory of a server's host in MiB; 0 if the server does not answer or has not published it."""
+    try:
+        match = re.search(r"host-mb=(\d+)", configure(cache, address, "GET", TITLE_OPTION))
+    except Failed:
+        return 0
+    return int(match[1]) if match else 0
+
+
+def set_size(cache: Cache, address: str, size_mb: int) -> None:
+    """Set a server's ``maxmemory``. Raises Failed."""
+    configure(cache, address, "SET", "maxmemory", f"{size_mb}mb")
+    # Its next start takes the size from there, even if another host is down then.
+    configure(cache, address, "REWRITE")
+    print(f"maxmemory of {address} is {size_mb}mb")
+
+
 def resize(cache: Cache) -> None:
     """Wait until all servers answer, and set their ``maxmemory``. Raises Failed."""
     facts = cache.facts
     if not facts.claims:
         return
-    # Until then the servers keep the size that they have.
+    configure(cache, facts.own, "SET", TITLE_OPTION, f"{TITLE}{memory.total_mb()}")
     for _ in polls(FOREVER, POLL_S):
         answers = dict(zip(facts.data, everywhere(cache.info, facts.data), strict=True))
-        if all("maxmemory" in fields for fields in answers.values()):
+        sizes_mb = {
+            address: int(info["maxmemory"]) // MIB for address, info in answers.items() if "maxmemory" in info
+        }
+        totals_mb = {address: published_total_mb(cache, address) for address in sizes_mb}
+        if all(totals_mb.get(address) for address in facts.data):
             break
-    # INFO knows nothing of a container's limit.
-    own_mb = memory.total_mb()
-    totals_mb = {
-        address: min(own_mb, int(fields["total_system_memory"]) // MIB) for address, fields in answers.items()
-    }
+        # A new server may be promoted before all answer, and must not evict the primary's keys then.
+        primary_mb = max(
+            (sizes_mb[address] for address in sizes_mb if answers[address]["role"] == "master"), default=0
+        )
+        if sizes_mb.get(facts.own, primary_mb) < primary_mb:
+            set_size(cache, facts.own, primary_mb)
     size_mb = common_size_mb(facts, totals_mb)
-    for address, fields in answers.items():
-        if int(fields["maxmemory"]) != size_mb * MIB:
-            cache.ask(
-                address, facts.port, "operator", "CONFIG", "SET", "maxmemory", f"{size_mb}mb", timeout_s=TIMEOUT_S
-            )
-            # Its next start takes the size from there, even if another host is down then.
-            cache.ask(address, facts.port, "operator", "CONFIG", "REWRITE", timeout_s=TIMEOUT_S)
-            print(f"maxmemory of {address} is {size_mb}mb")
+    for address, current_mb in sizes_mb.items():
+        if current_mb != size_mb:
+            set_size(cache, address, size_mb)
 
 
 if __name__ == "__main__":
