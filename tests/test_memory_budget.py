@@ -118,6 +118,7 @@ def test_mariadb_gets_only_the_sizes_that_its_files_do_not_set() -> None:
     variables = galera.compute_variables(512, disk_mb=8000, free_mb=7000)
     assert galera.server_options(variables, {"innodb_buffer_pool_size": "1073741824"}) == [
         f"--max-binlog-total-size={800 * MIB}",
+        "--innodb-temp-data-file-path=ibtmp1:12M:autoextend:max:2048M",
     ]
 
 

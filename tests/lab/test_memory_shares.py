@@ -54,10 +54,10 @@ def test_postgres_follows_each_host_unless_the_file_sets_a_value(site: LabCluste
 
 
 def test_mariadb_follows_each_host_and_keeps_that_at_a_reload(site: LabCluster) -> None:
-    query = "SELECT @@innodb_buffer_pool_size, @@max_binlog_total_size > 0"
+    query = "SELECT @@innodb_buffer_pool_size, @@max_binlog_total_size > 0, @@innodb_temp_data_file_path"
     for host in "ab":
         site.inside(host, "systemctl", "reload", "mariadb")
-        expected = [str(share_mb(site, host, "mariadb") * MIB), "1"]
+        expected = [str(share_mb(site, host, "mariadb") * MIB), "1", "ibtmp1:12M:autoextend:max:2048M"]
         assert site.inside(host, "mariadb", "--no-defaults", "--skip-ssl", "-BNe", query).split() == expected
 
 

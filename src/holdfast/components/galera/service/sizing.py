@@ -10,14 +10,17 @@ from .facts import DATA, Facts
 
 # The usual size, and the largest one on a disk with much free space.
 BINLOG_MB, MAX_BINLOG_MB = 4096, 65536
+TEMP_TABLES_MB, MAX_TEMP_TABLES_MB = 2048, 65536
 
 
 def compute_variables(share_mb: int, disk_mb: int, free_mb: int) -> dict[str, str]:
     """Return the variables for a member with this share of the memory, and this disk."""
     binlog_mb = min(disk_mb // 10, max(BINLOG_MB, free_mb // 10), MAX_BINLOG_MB)
+    temp_tables_mb = min(max(TEMP_TABLES_MB, free_mb // 16), MAX_TEMP_TABLES_MB)
     return {
         "innodb_buffer_pool_size": str(share_mb * MIB),
         "max_binlog_total_size": str(binlog_mb * MIB),
+        "innodb_temp_data_file_path": f"ibtmp1:12M:autoextend:max:{temp_tables_mb}M",
     }
 
 
