@@ -95,6 +95,7 @@ def facts(**changes: Any) -> Facts:
 def test_versions_have_debians_order(lower: str, higher: str) -> None:
     assert order_of(lower) < order_of(higher)
     assert order_of("1.0") == order_of("1.0-0") == order_of("1.00")
+    assert order_of("1.0-0~rc1") < order_of("1.0-0")
 
 
 def test_a_vulnerability_is_there_until_a_version_of_its_own_release_mends_it() -> None:

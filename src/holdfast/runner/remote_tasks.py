@@ -1,4 +1,4 @@
-"""Carrying out a task: not when it is done already, and not a second time while it runs."""
+"""Run tasks on servers, skipping those that are already done and never starting a running one a second time."""
 
 import time
 
@@ -30,17 +30,17 @@ async def carry_out(ctx: RunContext, task: Task) -> bool:
 
 
 async def run_once(ctx: RunContext, member: Member, part: Once) -> None:
-    """Run on a member's host what is run once for all; every line that it prints is told. Raises RunError."""
+    """Run a once-for-all-hosts command on a member's host, reporting every line of its output. Raises RunError."""
     ctx.say(f"{member.host}: {part.argv[-1]}")
-    what = f"{part.argv[-1]} (once for all hosts, on {member.host})"
-    request = {"argv": part.argv, "what": what, "timeout_s": part.timeout_s, "aside": False, "aloud": True}
+    description = f"{part.argv[-1]} (once for all hosts, on {member.host})"
+    request = {"argv": part.argv, "what": description, "timeout_s": part.timeout_s, "aside": False, "aloud": True}
     await _run(ctx, member.host, request)
 
 
-async def follow(ctx: RunContext, host: str, left: Data) -> None:
-    """See a command to its end that an interrupted run of the same operation left on a host. Raises RunError."""
-    ctx.say(f"{host}: an interrupted run started this at {left['since']}, and it is still running: {left['what']}")
-    await _run(ctx, host, {"argv": (), "what": left["what"], "timeout_s": 0})
+async def follow(ctx: RunContext, host: str, task: Data) -> None:
+    """Follow a task to its end that an interrupted run of the same operation left on a host. Raises RunError."""
+    ctx.say(f"{host}: an interrupted run started this at {task['since']}, and it is still running: {task['what']}")
+    await _run(ctx, host, {"argv": (), "what": task["what"], "timeout_s": 0})
 
 
 async def _run(ctx: RunContext, host: str, request: Data) -> None:
@@ -53,7 +53,7 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
             elif event["event"] == "progress":
                 is_working = meter.advances(Progress(event.get("disk_bytes")), time.monotonic())
                 rate = f"  ({pace} on disk)" if is_working and (pace := meter.pace()) else ""
-                ctx.tell(Event(f"{host}: {event['text']}{rate}", waiting=event["again"]))
+                ctx.tell(Event(f"{host}: {without_secrets(ctx, event['text'])}{rate}", waiting=event["again"]))
             answer = event.get("answer", answer)
     except AskError as error:
         raise RunError(f"{host}: {error}") from error
@@ -62,12 +62,12 @@ async def _run(ctx: RunContext, host: str, request: Data) -> None:
         raise WireError(f"{error}\n{request['what']}: {hint}") from error
     if not answer["exit_code"]:
         for line in answer["last"] if not request.get("aloud") else ():
-            ctx.say(f"{host}: {line}")
+            ctx.say(f"{host}: {without_secrets(ctx, line)}")
     else:
         await ctx.fleet.wires[host].run(FORGET)
         raise RunError(f"{request['what']} failed: {without_secrets(ctx, answer['words'])}")
 
 
 def without_secrets(ctx: RunContext, text: str) -> str:
-    """Return what a program wrote without the passwords that it was given: it is told, and kept in the journal."""
+    """Redact secrets from a program's output, which is shown to the operator and kept in the journal."""
     return redacted(text, ctx.hidden)

@@ -1,4 +1,4 @@
-"""Making a release in a clean Debian, beside all that this server serves."""
+"""Build a release in a clean Debian root, isolated from the services on this server."""
 
 import base64
 import hashlib
@@ -46,43 +46,43 @@ from holdfast.runner.onhost.unpack import extract_with_bundles
 FOLDER = LEDGER.with_name("build")
 UNIT = "holdfast-build"
 HOME = "/var/cache/holdfast"
-# A Debian that is older than that lacks too many updates.
+# An older build root lacks too many updates.
 FRESH_S = 14 * 86400.0
-# Sets of installed dependencies that stay for later builds.
+# How many sets of installed dependencies are kept for later builds.
 DEPENDENCIES_KEPT = 3
-# For each command. Its length is the application's business, and its operator can end it sooner.
+# Per command. The duration depends on the application, and the operator can cancel earlier.
 TIMEOUT_S = 86400.0
-# Variables that no list of processes may show; only systemd reads them, for the commands.
+# Secret variables, which must not show in the process list. Only systemd reads the file, for the build commands.
 GIVEN = Path("/run/holdfast-build/given.env")
 CHUNK_BYTES = 3 * 2**20
-# So often something is said, that a lost operator is noticed and one who waits sees progress.
+# The shortest and longest pause between progress events. Sending them also detects a disconnected operator.
 SAID_S, SILENT_S = 0.5, 5.0
 LAST_LINES = 15
 SAFE = (
     *("MountAPIVFS=yes", "PrivateTmp=yes", "PrivateDevices=yes", "NoNewPrivileges=yes", "CapabilityBoundingSet="),
     *("ProtectProc=invisible", "ProtectControlGroups=yes", "ProtectKernelTunables=yes", "RestrictSUIDSGID=yes"),
 )
-# Customers come first.
+# The services that customers use take priority over a build.
 ASIDE = ("Nice=19", "CPUWeight=idle", "IOSchedulingClass=idle", "OOMScoreAdjust=900", "MemoryMax=70%")
 TAR = ("tar", "--create", "--hard-dereference", "--owner=0", "--group=0", "--numeric-owner")
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def answer(request: Data) -> Data:
-    """Make what is ``wanted``, "dependencies" or "release" or both, and send it back in parts. Raises Failed.
+    """Build the ``wanted`` outputs, "dependencies" or "release" or both, and stream them back. Raises Failed.
 
-    The pieces of a release come after it, each on its own, but for those that are ``there``.
-    The other words are those of a `Recipe`, ``own`` and ``needed`` the places of both on servers. The directory of
-    the application comes over standard input, packed, but for its ``pieces``: they are beside ``source``.
+    The release's pieces follow it one by one, except for those listed in ``there``. ``own`` and ``needed`` are the
+    directories of the release and its dependencies on servers; the other keys are fields of a `Recipe`. The packed
+    source arrives on standard input, except for its ``pieces``, which are already stored beside ``source``.
     """
     make_folder(FOLDER, 0o700, 0, 0)
     with received(FOLDER, request["size_bytes"]) as source, ExitStack() as stack:
         try:
-            # A build whose operator is gone ends within seconds.
+            # A build whose operator has disconnected ends within seconds.
             stack.enter_context(locked(FOLDER / "lock", 2 * SILENT_S))
         except Busy:
             raise Failed("another release is built here just now") from None
-        # What an operator left who was lost.
+        # Stop a build that a disconnected operator left running.
         run(["systemctl", "stop", f"{UNIT}.service"])
         make_folder(GIVEN.parent, 0o700, 0, 0)
         replace(GIVEN, request["given"].encode(), 0o600)
@@ -94,38 +94,38 @@ def answer(request: Data) -> Data:
 
 
 def make(request: Data, source: IO[bytes]) -> None:
-    """Run the commands of a recipe, as far as they are wanted, and send what comes of it. Raises Failed."""
+    """Run the commands of a recipe that the wanted outputs need, and send the results. Raises Failed."""
     if request["on_server"]:
         have(request["packages"])
     root = FOLDER / "server" if request["on_server"] else debian(request["packages"], request["home"])
-    needed = inside(root, request["needed"]) if request["install"] else None
-    if needed and (unfinished(needed).exists() or not needed.exists()):
-        install(root, needed, request)
-    if needed and "dependencies" in request["wanted"]:
-        send("dependencies", needed, ())
+    dependencies_dir = inside(root, request["needed"]) if request["install"] else None
+    if dependencies_dir and (unfinished(dependencies_dir).exists() or not dependencies_dir.exists()):
+        install(root, dependencies_dir, request)
+    if dependencies_dir and "dependencies" in request["wanted"]:
+        send("dependencies", dependencies_dir, ())
     if "release" in request["wanted"]:
-        finish(root, needed, request, source)
+        finish(root, dependencies_dir, request, source)
 
 
 def have(packages: list[str]) -> None:
-    """Install packages on this server, but no service that comes with them. Raises Failed."""
+    """Install packages on this server, with their services masked. Raises Failed."""
     apt.install(read_ledger(), [{"key": f"package:{name}", "name": name, "masked": True} for name in packages])
 
 
 def debian(packages: list[str], home: str) -> Path:
-    """Return a directory with a Debian that has these packages; it is recreated every two weeks. Raises Failed.
+    """Return a Debian root directory with the given packages; it is recreated every two weeks. Raises Failed.
 
-    Each application has its own: what its packages leave there is in no other one's next release.
+    Each application has its own root, so that files left by its packages cannot get into another one's release.
     """
     root = FOLDER / hashlib.sha256(" ".join((home, *packages)).encode()).hexdigest()[:12]
     for old in FOLDER.glob("*.new"):
-        # Who was killed while making it has left the kernel's own folders mounted there.
+        # If creating it was interrupted, the kernel's file systems are still mounted there.
         mounts = [line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines()]
-        for place in reversed([each for each in mounts if each.startswith(f"{old}/")]):
-            must(["umount", "--lazy", place])
+        for mount_point in reversed([mount for mount in mounts if mount.startswith(f"{old}/")]):
+            must(["umount", "--lazy", mount_point])
         remove(old)
     if root.exists() and time.time() - root.stat().st_mtime > FRESH_S:
-        # A part of it must not pass for a fresh one.
+        # Rename it first: a partly removed root must not pass for a fresh one.
         move(root, root.with_suffix(".new"))
         remove(root.with_suffix(".new"))
     if not root.exists():
@@ -136,12 +136,15 @@ def debian(packages: list[str], home: str) -> Path:
         folder = Path("/etc/apt")
         sources = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.[ls]*"))]
         proxies = [line for line in must(["apt-config", "dump"]).splitlines() if "::Proxy" in line]
-        options = [f"--include={','.join(['ca-certificates', *packages])}", *(f"--aptopt={each}" for each in proxies)]
-        mirrors = [str(each) for each in sources if each.is_file() and each.read_text().strip()]
+        options = [
+            f"--include={','.join(['ca-certificates', *packages])}",
+            *(f"--aptopt={proxy}" for proxy in proxies),
+        ]
+        mirrors = [str(path) for path in sources if path.is_file() and path.read_text().strip()]
         follow(["mmdebstrap", "--variant=minbase", *options, release, str(fresh), *mirrors], "a clean Debian")
         make_folder(inside(fresh, HOME), 0o755, NOBODY, NOBODY)
         move(fresh, root)
-    # Where packages come from, and whom one may believe there, the server knows.
+    # Use the server's settings for name resolution, trusted CAs and package sources.
     for path in ("/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt", "/etc/pip.conf", "/etc/npmrc"):
         if is_file(Path(path)):
             with reading(Path(path)) as file:
@@ -150,181 +153,199 @@ def debian(packages: list[str], home: str) -> Path:
 
 
 def inside(root: Path, path: str) -> Path:
-    """Return where a path of that Debian is."""
+    """Return the location on this server of a path inside the build root."""
     return root / path.lstrip("/")
 
 
-def install(root: Path, needed: Path, request: Data) -> None:
-    """Install what the application depends on, whole or not at all. Raises Failed."""
-    remove(needed)
-    for old in sorted(needed.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[: -DEPENDENCIES_KEPT + 1]:
+def install(root: Path, dependencies_dir: Path, request: Data) -> None:
+    """Install the application's dependencies, completely or not at all. Raises Failed."""
+    remove(dependencies_dir)
+    for old in sorted(dependencies_dir.parent.glob("*/"), key=lambda path: path.stat().st_mtime)[
+        : -DEPENDENCIES_KEPT + 1
+    ]:
         replace(unfinished(old), "")
         remove(old)
         remove(unfinished(old))
-    # Not made elsewhere and then moved: programs that are installed know their own path.
-    replace(unfinished(needed), "")
+    # Install in place instead of moving afterwards: installed programs contain their own path.
+    replace(unfinished(dependencies_dir), "")
     try:
-        make_folder(needed, 0o755, 0, 0)
+        make_folder(dependencies_dir, 0o755, 0, 0)
         for name, text in request["inputs"].items():
-            replace(needed / name, text.encode(), 0o644)
-        give(needed, NOBODY)
+            replace(dependencies_dir / name, text.encode(), 0o644)
+        give(dependencies_dir, NOBODY)
         shell(root, request["needed"], request["install"], {}, SYSTEM_PATH)
-        examined(needed)
+        examined(dependencies_dir)
     except BaseException:
-        remove(needed)
-        remove(unfinished(needed))
+        remove(dependencies_dir)
+        remove(unfinished(dependencies_dir))
         raise
-    flush(needed)
-    remove(unfinished(needed))
+    flush(dependencies_dir)
+    remove(unfinished(dependencies_dir))
 
 
 def unfinished(folder: Path) -> Path:
-    """Return the file that is there for as long as a directory is not whole."""
+    """Return the path of the marker file that exists while a directory is incomplete."""
     return folder.with_name(f"{folder.name}.unfinished")
 
 
-def finish(root: Path, needed: Path | None, request: Data, source: IO[bytes]) -> None:
-    """Run the release's own commands in its directory, and send what is there then. Raises Failed."""
-    own = inside(root, request["own"])
-    remove(own)
-    make_folder(own, 0o755, 0, 0)
+def finish(root: Path, dependencies_dir: Path | None, request: Data, source: IO[bytes]) -> None:
+    """Run the release's build commands in its directory, and send the result. Raises Failed."""
+    release_dir = inside(root, request["own"])
+    remove(release_dir)
+    make_folder(release_dir, 0o755, 0, 0)
     try:
-        lay_out(source, request["pieces"], Path(request["source"]).with_name(PIECES), own)
-        links = [each.name for each in needed.iterdir() if each.is_dir()] if needed else []
+        lay_out(source, request["pieces"], Path(request["source"]).with_name(PIECES), release_dir)
+        links = [entry.name for entry in dependencies_dir.iterdir() if entry.is_dir()] if dependencies_dir else []
         for name in links:
-            link(own / name, f"{request['needed']}/{name}")
+            link(release_dir / name, f"{request['needed']}/{name}")
         if not request["on_server"]:
-            give(own, NOBODY)
-        programs = [f"{request['own']}/{each}" for each in (".venv/bin", "node_modules/.bin")]
-        search = ":".join((*programs, SYSTEM_PATH))
-        shell(root, request["own"], request["finish"], request["environment"], search, request["on_server"])
-        send_release(own, links, request["there"])
+            give(release_dir, NOBODY)
+        programs = [f"{request['own']}/{folder}" for folder in (".venv/bin", "node_modules/.bin")]
+        search_path = ":".join((*programs, SYSTEM_PATH))
+        shell(root, request["own"], request["finish"], request["environment"], search_path, request["on_server"])
+        send_release(release_dir, links, request["there"])
     finally:
-        remove(own)
+        remove(release_dir)
 
 
-def lay_out(source: IO[bytes], names: dict[str, str], kept: Path, own: Path) -> None:
-    """Unpack a source with copies of its pieces; those stay in ``kept`` for the next build. Raises Failed."""
+def lay_out(source: IO[bytes], names: dict[str, str], pieces_dir: Path, release_dir: Path) -> None:
+    """Unpack a source with copies of its pieces, which stay in ``pieces_dir`` for the next build. Raises Failed."""
     with tarfile.open(fileobj=source) as tar:
-        extract_with_bundles(tar, own, names, kept)
+        extract_with_bundles(tar, release_dir, names, pieces_dir)
     for name, piece in names.items():
         if not name.startswith(BUNDLES):
-            copy(kept / piece, own / name)
-    for old in set(kept.glob("*")) - {kept / piece for piece in names.values()}:
+            copy(pieces_dir / piece, release_dir / name)
+    for old in set(pieces_dir.glob("*")) - {pieces_dir / piece for piece in names.values()}:
         remove(old)
 
 
-def send_release(own: Path, without: Iterable[str], there: Iterable[str]) -> None:
-    """Send what a build has left, and then its pieces but for those that are ``there``. Raises Failed."""
-    # Its own folder: nothing is written where the commands were.
-    with scratch(FOLDER) as alone:
-        apart = take_pieces(own, alone)
-        names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in apart.items()}
-        replace(alone / PIECES, json.dumps(names).encode(), 0o644)
-        send("release", own, (*without, *apart), alone / PIECES)
-        paths = {piece: apart[name] for name, piece in names.items()}
-        for piece in sorted(paths.keys() - set(there)):
-            with scratch(FOLDER) as single:
-                hard_link(single / piece, paths[piece])
-                send(piece, single, ())
+def send_release(release_dir: Path, excluded: Iterable[str], known_pieces: Iterable[str]) -> None:
+    """Send the built release, and then its pieces except for ``known_pieces``. Raises Failed."""
+    # Use a separate folder: never write where the untrusted commands have run.
+    with scratch(FOLDER) as work_dir:
+        piece_paths = take_pieces(release_dir, work_dir)
+        names = {name: piece_name(digest_of(path), path.lstat().st_mode) for name, path in piece_paths.items()}
+        replace(work_dir / PIECES, json.dumps(names).encode(), 0o644)
+        send("release", release_dir, (*excluded, *piece_paths), work_dir / PIECES)
+        paths = {piece: piece_paths[name] for name, piece in names.items()}
+        for piece in sorted(paths.keys() - set(known_pieces)):
+            with scratch(FOLDER) as piece_dir:
+                hard_link(piece_dir / piece, paths[piece])
+                send(piece, piece_dir, ())
 
 
-def take_pieces(own: Path, folder: Path) -> dict[str, Path]:
-    """Return the large files of a directory, and the bundles in ``folder`` to which its small files have moved.
+def take_pieces(release_dir: Path, folder: Path) -> dict[str, Path]:
+    """Bundle a release's small files into ``folder``; return the paths of the bundles and large files, by name.
 
     Raises Failed.
     """
-    sizes = {str(path.relative_to(own)): found.st_size for path, found in examined(own)}
-    apart = {name: own / name for name, size in sizes.items() if size >= LARGE_BYTES}
+    sizes = {str(path.relative_to(release_dir)): status.st_size for path, status in examined(release_dir)}
+    piece_paths = {name: release_dir / name for name, size in sizes.items() if size >= LARGE_BYTES}
     for name, members in bundles(sizes).items():
-        apart[name] = folder / Path(name).name
-        argv = [*TAR, f"--file={apart[name]}", "--mtime=@0", f"--directory={own}", "--null", "--files-from=-"]
-        if not (done := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
-            raise Failed(f"what was built could not be bundled ({done.failure})")
-        for each in members:
-            discard(own / each)
-    return apart
+        piece_paths[name] = folder / Path(name).name
+        argv = [
+            *TAR,
+            f"--file={piece_paths[name]}",
+            "--mtime=@0",
+            f"--directory={release_dir}",
+            "--null",
+            "--files-from=-",
+        ]
+        if not (result := commands.run(argv, TIMEOUT_S, feed=b"\0".join(map(os.fsencode, members)))).ok:
+            raise Failed(f"what was built could not be bundled ({result.failure})")
+        for member in members:
+            discard(release_dir / member)
+    return piece_paths
 
 
 def examined(folder: Path) -> list[tuple[Path, os.stat_result]]:
-    """Return the files that foreign commands left in a directory. Raises Failed for what can be in no release."""
+    """Return the files that untrusted commands left in a directory. Raises Failed if they cannot form a release."""
     if os.path.lexists(folder / PIECES):
         raise Failed(
             f"the build left something called {PIECES} in {folder}. Only Holdfast makes that (it names the large "
             "files of a release), so nothing of this build is taken. See which command or package did it, and why; "
             f"if it has good reason, let the last command of the build remove it: rm -r {PIECES}"
         )
-    names = sorted(Path(place) / name for place, _, names in os.walk(folder) for name in names)
-    found = [(path, status) for path in names if not stat.S_ISLNK((status := path.lstat()).st_mode)]
-    for path, status in found:
+    names = sorted(Path(parent) / name for parent, _, names in os.walk(folder) for name in names)
+    entries = [(path, status) for path in names if not stat.S_ISLNK((status := path.lstat()).st_mode)]
+    for path, status in entries:
         if not stat.S_ISREG(status.st_mode):
-            what = f"the build left {str(path.relative_to(folder))!r}, which is no file but a pipe, socket or device"
-            raise Failed(f"{what}: let its last command remove that")
-    size_bytes, free_bytes = sum(status.st_size for _, status in found), shutil.disk_usage(folder).free
+            problem = (
+                f"the build left {str(path.relative_to(folder))!r}, which is no file but a pipe, socket or device"
+            )
+            raise Failed(f"{problem}: let its last command remove that")
+    size_bytes, free_bytes = sum(status.st_size for _, status in entries), shutil.disk_usage(folder).free
     if size_bytes > free_bytes:
-        largest = str(max(found, key=lambda each: each[1].st_size)[0].relative_to(folder))
-        room = f"{size_bytes / 1e9:.1f} GB, and {free_bytes / 1e9:.1f} GB are free"
-        raise Failed(f"what was built has {room}; the largest file is {largest!r}")
-    return found
+        largest = str(max(entries, key=lambda entry: entry[1].st_size)[0].relative_to(folder))
+        sizes = f"{size_bytes / 1e9:.1f} GB, and {free_bytes / 1e9:.1f} GB are free"
+        raise Failed(f"what was built has {sizes}; the largest file is {largest!r}")
+    return entries
 
 
-def shell(root: Path, folder: str, lines: list[str], environment: Data, search: str, on_server: bool = False) -> None:
-    """Run commands one after the other in a directory of that Debian, until one fails. Raises Failed."""
-    apart = (f"RootDirectory={root}", f"WorkingDirectory={folder}", f"User={NOBODY}", f"Group={NOBODY}", *SAFE)
-    own = (f"WorkingDirectory={inside(root, folder)}",) if on_server else apart
-    variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search}
+def shell(
+    root: Path, folder: str, lines: list[str], environment: Data, search_path: str, on_server: bool = False
+) -> None:
+    """Run shell commands in sequence in a directory of the build root. Raises Failed at the first that fails."""
+    sandbox = (f"RootDirectory={root}", f"WorkingDirectory={folder}", f"User={NOBODY}", f"Group={NOBODY}", *SAFE)
+    properties = (f"WorkingDirectory={inside(root, folder)}",) if on_server else sandbox
+    variables = {"LANG": "C.UTF-8", **environment, "HOME": HOME, "PATH": search_path}
     argv = ["systemd-run", f"--unit={UNIT}", "--quiet", "--collect", "--wait", "--pipe", "--expand-environment=no"]
-    argv += [f"--property={each}" for each in (*own, *ASIDE, f"EnvironmentFile={GIVEN}")]
+    argv += [f"--property={setting}" for setting in (*properties, *ASIDE, f"EnvironmentFile={GIVEN}")]
     argv += [f"--setenv={name}={text}" for name, text in variables.items()]
     for command in lines:
         say(event="note", text=command)
         follow([*argv, "--", "/bin/sh", "-ec", command], command)
 
 
-def follow(argv: list[str], what: str) -> None:
-    """Run a command to its end, telling the last that it wrote. Raises Failed with its last lines.
+def follow(argv: list[str], label: str) -> None:
+    """Run a command, reporting its latest output as progress. Raises Failed with its last lines.
 
-    When nobody listens any more, the command is ended: the next operator starts over.
+    If the operator disconnects, the command is stopped, and the next build starts over.
     """
     try:
         with commands.started(argv, TIMEOUT_S, stderr=commands.STDOUT) as process:
-            last = tell_last_lines(process)
+            last_lines = tell_last_lines(process)
             process.wait()
     except BaseException:
         run(["systemctl", "stop", f"{UNIT}.service"])
         raise
     if process.returncode:
-        words = "\n".join(f"  {line}" for line in last)
-        raise Failed(f"{what} failed (exit code {process.returncode}):\n{words}")
+        output = "\n".join(f"  {line}" for line in last_lines)
+        raise Failed(f"{label} failed (exit code {process.returncode}):\n{output}")
 
 
 def tell_last_lines(process: "subprocess.Popen[bytes]") -> deque[str]:
-    """Tell now and then the last line that a command wrote, until it writes no more; return the last ones."""
+    """Report a command's latest line periodically until its output ends, and return the last lines."""
     assert process.stdout
-    last: deque[str] = deque(maxlen=LAST_LINES)
-    said_s, begun, rest = 0.0, time.monotonic(), b""
-    with selectors.DefaultSelector() as ready:
-        ready.register(process.stdout, selectors.EVENT_READ)
+    last_lines: deque[str] = deque(maxlen=LAST_LINES)
+    reported_s, started_s, partial_line = 0.0, time.monotonic(), b""
+    with selectors.DefaultSelector() as selector:
+        selector.register(process.stdout, selectors.EVENT_READ)
         while True:
-            if ready.select(SILENT_S):
+            if selector.select(SILENT_S):
                 if not (data := os.read(process.stdout.fileno(), 65536)):
-                    return last
-                *lines, rest = (rest + data).replace(b"\r", b"\n").split(b"\n")
-                last.extend(text for line in lines if (text := line.decode(errors="replace").rstrip()))
-            if time.monotonic() - said_s > SAID_S:
-                said_s = time.monotonic()
-                # Whole: a secret that is cut in two would not be recognised.
-                say(event="progress", text=f"{said_s - begun:.0f} s  {last[-1] if last else ''}".rstrip())
+                    if partial_line.strip():
+                        last_lines.append(partial_line.decode(errors="replace").rstrip())
+                    return last_lines
+                *lines, partial_line = (partial_line + data).replace(b"\r", b"\n").split(b"\n")
+                last_lines.extend(text for line in lines if (text := line.decode(errors="replace").rstrip()))
+            if time.monotonic() - reported_s > SAID_S:
+                reported_s = time.monotonic()
+                # Send the whole line: a truncated secret would escape redaction.
+                say(
+                    event="progress",
+                    text=f"{reported_s - started_s:.0f} s  {last_lines[-1] if last_lines else ''}".rstrip(),
+                )
 
 
-def send(name: str, folder: Path, without: Iterable[str], first: Path | None = None) -> None:
-    """Send the content of a directory, packed, in parts that a line can hold; ``first``: a file from elsewhere.
+def send(name: str, folder: Path, excluded: Iterable[str], first: Path | None = None) -> None:
+    """Send a directory as a compressed tar, one chunk per event; ``first``: an extra file to put at its start.
 
     Raises Failed.
     """
     argv = [*TAR, "--use-compress-program=gzip -1", "--sort=name", "--no-wildcards"]
     argv += [f"--directory={first.parent}", f"./{first.name}"] if first else []
-    argv += [f"--directory={folder}", *(f"--exclude=./{each}" for each in without), "."]
+    argv += [f"--directory={folder}", *(f"--exclude=./{entry}" for entry in excluded), "."]
     with commands.started(argv, TIMEOUT_S, stderr=None) as process:
         assert process.stdout
         while data := process.stdout.read(CHUNK_BYTES):
