@@ -95,6 +95,14 @@ def test_who_is_heard_but_does_not_hear_us_is_not_reached(place: Place, text: st
     assert place.own.since, "mute, or stopped until now: what waited in the meantime is old"
 
 
+@pytest.mark.parametrize("text", ["", "holdfast-watch", "holdfast-watch "])
+def test_a_truncated_datagram_is_no_sign_of_life(place: Place, text: str) -> None:
+    heard_at = place.heartbeats.heard["b"]
+    place.passes(0.1)
+    place.heartbeats.hears("b", text, late=False)
+    assert place.heartbeats.heard["b"] == heard_at
+
+
 def test_the_dcs_is_enough_too(place: Place) -> None:
     place.leads()
     for _ in range(30):

@@ -1,4 +1,4 @@
-"""Who is alive: datagrams to and from every peer, and two further questions to one that has fallen silent."""
+"""Track which peers are alive: heartbeat datagrams, and two further checks of a peer that has gone silent."""
 
 import http.client
 import selectors
@@ -13,31 +13,31 @@ from .settings import Settings
 
 # Ten datagrams a second: with 30 % of them lost, ten in a row are lost once in 170,000 times.
 BEAT_S = 0.1
-# Silence that is worth two more questions; that is worth a doubt in the dcs; that is worth acting upon. A stop of
-# 0.8 s (a stalled disk, a snapshot) must not be enough to act: for others it lasts a beat longer, and until the woken
-# host has found a processor for its next one (1.05 to 1.15 s of silence were seen).
+# The silence after which a peer is checked, is doubted in the dcs, and is acted upon. A pause of 0.8 s (a stalled
+# disk, a snapshot) must not trigger action. Peers see it last one heartbeat longer, plus the time until the resumed
+# host schedules its next heartbeat (1.05 to 1.15 s of silence were measured).
 ODD_S, DOUBT_S, GONE_S = 0.3, 0.6, 1.2
-# Our own loop came late by more than this: we were stopped ourselves, and know nothing about the others.
+# If the loop is later than this, this host was paused, and the peers' silence proves nothing.
 STOPPED_S = 0.3
 ASK_S = 0.3
-# A datagram names the peers that were heard within this: two beats and a bit.
+# A datagram lists the peers received from within this time, a little over two heartbeats.
 NAMED_S = 0.25
 GREETING = "holdfast-watch"
 ALONE, WELL = "alone", "well"
 
 
 class Heartbeats:
-    """When each peer gave its last sign of life, on this host's monotonic clock. Shared by threads.
+    """The time of each peer's last sign of life, on this host's monotonic clock. Shared between threads.
 
-    ``heard``: its last sign of life. ``named``: its last datagram, whatever it said. ``reached``: the last proof that
-    it hears this host as well. ``alone``: this host reaches nobody that counts, and says so: it wants to be given up.
-    ``stops``: how often this host itself stood still. ``woken``: when it last did so long enough to be doubted.
-    ``odd``: set while a peer is silent or no majority is reached; who looks into that can sleep until then.
+    Per peer, ``heard`` is the last sign of life, ``named`` the last datagram of any content, and ``reached`` the last
+    proof that the peer also receives from this host. ``alone``: this host is isolated, and asks to be treated as
+    dead. ``stops``: how often this host was paused. ``woken``: the end of its last pause long enough to be doubted.
+    ``odd``: an event that is set while a peer is silent or no majority is reached, for other threads to wait on.
     """
 
     def __init__(self, settings: Settings) -> None:
         self.name = settings.name
-        self.peers = {k: v for k, v in settings.hosts.items() if k != settings.name}
+        self.peers = {name: address for name, address in settings.hosts.items() if name != settings.name}
         self.address, self.port = settings.hosts[settings.name], settings.port
         self.heard = dict.fromkeys(self.peers, time.monotonic())
         self.named, self.reached = dict(self.heard), dict(self.heard)
@@ -48,50 +48,51 @@ class Heartbeats:
         self.odd = threading.Event()
 
     def silent(self, for_s: float) -> frozenset[str]:
-        """Return the peers without a sign of life for so many seconds; none while this host's own beats stay out."""
+        """Return the peers silent for at least ``for_s``; none while this host's own heartbeat loop is late."""
         now = time.monotonic()
         if now - self.beaten > BEAT_S + STOPPED_S:
             return frozenset()
-        return frozenset(name for name, at in self.heard.items() if now - at >= for_s)
+        return frozenset(name for name, seen_at in self.heard.items() if now - seen_at >= for_s)
 
     def reaches_majority(self, within_s: float) -> bool:
-        """Return whether a majority of all hosts, this one included, was reached both ways within so many seconds."""
+        """Return whether a majority of hosts, including this one, was reached both ways within ``within_s``."""
         now = time.monotonic()
-        near = 1 + sum(now - at < within_s for at in self.reached.values())
-        return near > (len(self.peers) + 1) // 2
+        reached_count = 1 + sum(now - seen_at < within_s for seen_at in self.reached.values())
+        return reached_count > (len(self.peers) + 1) // 2
 
     def reached_since(self, moment: float) -> bool:
-        """Return whether any other host was reached both ways after a moment."""
-        return any(at > moment for at in self.reached.values())
+        """Return whether any peer was reached both ways after ``moment``."""
+        return any(seen_at > moment for seen_at in self.reached.values())
 
     def slept_since(self, moment: float) -> bool:
-        """Return whether this host stood still after a moment for so long that the others doubt it."""
-        # Right after that the thread that notes it may not have had its turn yet.
+        """Return whether this host was paused after ``moment``, for long enough that its peers doubt it."""
+        # Right after a pause, the heartbeat thread may not have recorded it yet.
         return self.woken > moment or time.monotonic() - self.beaten > DOUBT_S
 
     def answers(self, name: str) -> None:
-        """Note that a peer lives and that packets go both ways."""
+        """Record that a peer is alive and reachable both ways."""
         self.heard[name] = self.reached[name] = time.monotonic()
 
     def hears(self, name: str, text: str, late: bool) -> None:
-        """Note a datagram. ``late``: it may have waited while this host was stopped, so what it tells is old."""
+        """Record a datagram. ``late``: it may have been queued while this host was paused, and be outdated."""
         now = time.monotonic()
         self.named[name] = now
-        greeting, _, said = text.partition(" ")
-        state, *near = said.split()
-        if greeting == GREETING and state != ALONE:
+        greeting, _, body = text.partition(" ")
+        state, _, peer_list = body.partition(" ")
+        heard_peers = peer_list.split()
+        if greeting == GREETING and state and state != ALONE:
             self.heard[name] = now
-        if self.name in near and not late:
+        if self.name in heard_peers and not late:
             self.reached[name] = now
 
     def says(self) -> str:
-        """Return the text of a datagram: how this host is, and whom it hears."""
+        """Return the text of a heartbeat: this host's state, and the peers that it receives from."""
         now = time.monotonic()
-        near = [name for name, at in self.named.items() if now - at < NAMED_S]
-        return " ".join([GREETING, ALONE if self.alone else WELL, *near])
+        heard_peers = [name for name, seen_at in self.named.items() if now - seen_at < NAMED_S]
+        return " ".join([GREETING, ALONE if self.alone else WELL, *heard_peers])
 
     def forgive(self, gap_s: float) -> None:
-        """Leave the time in which this host itself was stopped out of everybody's silence."""
+        """Subtract a pause of this host from every peer's silence."""
         self.stops += 1
         if gap_s >= DOUBT_S:
             self.woken = time.monotonic()
@@ -100,39 +101,39 @@ class Heartbeats:
 
 
 def beat(heartbeats: Heartbeats) -> None:
-    """Send and receive datagrams and answer questions, for ever. A thread of its own, so that nothing delays it."""
+    """Exchange heartbeats and answer liveness checks. Runs forever in its own thread, so nothing delays it."""
     names = {address: name for name, address in heartbeats.peers.items()}
-    with selectors.DefaultSelector() as found:
+    with selectors.DefaultSelector() as selector:
         datagrams = _socket(socket.SOCK_DGRAM, heartbeats)
-        calls = _socket(socket.SOCK_STREAM, heartbeats)
-        calls.listen(16)
-        found.register(datagrams, selectors.EVENT_READ)
-        found.register(calls, selectors.EVENT_READ)
-        due = last = time.monotonic()
+        listener = _socket(socket.SOCK_STREAM, heartbeats)
+        listener.listen(16)
+        selector.register(datagrams, selectors.EVENT_READ)
+        selector.register(listener, selectors.EVENT_READ)
+        next_beat = previous_loop = time.monotonic()
         while True:
-            ready = found.select(max(0.0, due - time.monotonic()))
+            ready = selector.select(max(0.0, next_beat - time.monotonic()))
             now = time.monotonic()
-            if late := now - last > BEAT_S + STOPPED_S:
-                heartbeats.forgive(now - last)
+            if late := now - previous_loop > BEAT_S + STOPPED_S:
+                heartbeats.forgive(now - previous_loop)
             for key, _ in ready:
                 if key.fileobj is datagrams:
                     _hear(datagrams, names, heartbeats, late)
                 else:
-                    _answer(calls, heartbeats.alone)
-            last = heartbeats.beaten = now
-            if now >= due:
-                due = now + BEAT_S
+                    _answer(listener, heartbeats.alone)
+            previous_loop = heartbeats.beaten = now
+            if now >= next_beat:
+                next_beat = now + BEAT_S
                 _send(datagrams, heartbeats)
-                well = heartbeats.reaches_majority(ODD_S) and not heartbeats.silent(ODD_S)
-                heartbeats.odd.clear() if well else heartbeats.odd.set()
+                healthy = heartbeats.reaches_majority(ODD_S) and not heartbeats.silent(ODD_S)
+                heartbeats.odd.clear() if healthy else heartbeats.odd.set()
 
 
 def _socket(kind: socket.SocketKind, heartbeats: Heartbeats) -> socket.socket:
-    made = socket.socket(socket.AF_INET, kind)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    made.bind((heartbeats.address, heartbeats.port))
-    made.setblocking(False)
-    return made
+    bound_socket = socket.socket(socket.AF_INET, kind)
+    bound_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    bound_socket.bind((heartbeats.address, heartbeats.port))
+    bound_socket.setblocking(False)
+    return bound_socket
 
 
 def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
@@ -141,12 +142,12 @@ def _send(datagrams: socket.socket, heartbeats: Heartbeats) -> None:
         try:
             datagrams.sendto(text, (address, heartbeats.port))
         except OSError:
-            # No route, or a full buffer: the peer will miss it as it misses a lost one.
+            # No route, or a full buffer: to the peer this is just a lost datagram.
             continue
 
 
 def _hear(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeats, late: bool) -> None:
-    """Hear one datagram; when this host was stopped, all that have waited meanwhile, as they are all late."""
+    """Receive one datagram or, after a pause of this host, all queued ones, since they are all late."""
     try:
         while True:
             text, (address, _) = datagrams.recvfrom(4096)
@@ -158,20 +159,20 @@ def _hear(datagrams: socket.socket, names: dict[str, str], heartbeats: Heartbeat
         return
 
 
-def _answer(calls: socket.socket, alone: bool) -> None:
+def _answer(listener: socket.socket, alone: bool) -> None:
     try:
-        call, _ = calls.accept()
-        with call:
-            call.send(b"alone\n" if alone else b"alive\n")
+        connection, _ = listener.accept()
+        with connection:
+            connection.send(b"alone\n" if alone else b"alive\n")
     except OSError:
         return
 
 
 def question(heartbeats: Heartbeats) -> None:
-    """Ask the peers whose datagrams stay out whether their service answers, for ever. A thread of its own.
+    """Check over TCP whether the services of silent peers answer. Runs forever in its own thread.
 
-    A refusal is a sign of life too: the host is up, only this service is not. A connection that is taken but never
-    answered is none: a host whose programs have all stopped takes connections as well.
+    A refused connection is a sign of life: the host is up, and only this service is down. An accepted connection
+    without a reply is not, because the kernel accepts connections even when all programs have stopped.
     """
     while heartbeats.odd.wait():
         for name in heartbeats.silent(ODD_S):
@@ -182,8 +183,8 @@ def question(heartbeats: Heartbeats) -> None:
 
 def _is_alive(address: str, port: int) -> bool:
     try:
-        with socket.create_connection((address, port), ASK_S) as call:
-            return call.recv(6) == b"alive\n"
+        with socket.create_connection((address, port), ASK_S) as connection:
+            return connection.recv(6) == b"alive\n"
     except (ConnectionRefusedError, ConnectionResetError):
         return True
     except OSError:
@@ -191,9 +192,9 @@ def _is_alive(address: str, port: int) -> bool:
 
 
 def question_database(heartbeats: Heartbeats, settings: Settings, context: ssl.SSLContext) -> None:
-    """Ask the database's own API of silent peers, for ever: the host lives even if our service hangs there.
+    """Check the database API of silent peers forever, since a host may be alive while its watcher hangs.
 
-    The fenced host (``unasked``) is not asked: our own fence refuses these connections.
+    The fenced host (``unasked``) is skipped, because the local fence refuses these connections.
     """
     database = settings.database
     while heartbeats.odd.wait():
