@@ -75,7 +75,8 @@ def test_a_brick_that_has_missed_a_change_is_not_current(site: LabCluster) -> No
 
 def test_a_power_cut_has_only_recent_files_compared(site: LabCluster, measured: Measured) -> None:
     # The old files are younger than the scrub's margin, so it is told when the recent ones begin.
-    site.inside("b", "sh", "-c", f"printf wrong | dd of={COPY}/3/1 conv=notrunc status=none")
+    # Another length would be noticed before the brick starts.
+    site.inside("b", "sh", "-c", f"echo bad | dd of={COPY}/3/1 conv=notrunc status=none")
     time.sleep(1)
     since = site.inside("b", "date", "+%s.%N").strip()
     as_application(site, "seq 20000 >4/torn")
@@ -88,7 +89,7 @@ def test_a_power_cut_has_only_recent_files_compared(site: LabCluster, measured: 
     seconds_until(lambda: "0 still differ" in site.inside("b", "journalctl", "--boot", "--unit", SCRUB), 120)
     site.inside("b", "sh", "-ec", f"rm -r {drop_in}; systemctl daemon-reload")
     assert site.inside("b", "head", "-n2", f"{COPY}/4/torn") == "1\n2\n"
-    assert site.inside("b", "cat", f"{COPY}/3/1") == "wrong"
+    assert site.inside("b", "cat", f"{COPY}/3/1") == "bad\n"
     begun = time.monotonic()
     site.inside("b", "systemctl", "start", "--wait", SCRUB, timeout_s=300)
     measured(f"a full scrub of {COUNT} files takes (s)", time.monotonic() - begun)
