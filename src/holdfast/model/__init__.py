@@ -1,1 +1,1 @@
-"""The vocabulary of Holdfast: frozen values without input or output. Imports nothing else of ours."""
+"""The vocabulary of Holdfast: frozen values without input or output. Imports no other Holdfast package."""

@@ -1,4 +1,4 @@
-"""DNS-01: how the edge proves to an authority that the domains are ours, by a record in DNS."""
+"""Options for the ACME DNS-01 challenge, in which the edge proves control of its domains with a DNS record."""
 
 from typing import Self
 

@@ -1,4 +1,4 @@
-"""What the sessions of an engine are busy with, seen by looking again and again for some seconds."""
+"""The activity of an engine's sessions, sampled repeatedly for a few seconds."""
 
 import re
 from collections.abc import Callable
@@ -11,9 +11,9 @@ _LONGEST = 120
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """A statement, without its values, and how many sessions were at it on average.
+    """A statement with its values removed, and the average number of sessions that were executing it.
 
-    ``waits_for``: what they waited for ("its disk"), "" while they computed.
+    ``waits_for``: what the sessions waited for ("its disk"), or "" if they were computing.
     """
 
     statement: str
@@ -23,13 +23,13 @@ class Activity:
 
 @dataclass(frozen=True, slots=True)
 class ActivityProbe:
-    """A command, run as root on the member's host, that looks for some seconds; ``read`` understands its output."""
+    """A command that samples sessions for a few seconds, as root on the member's host; ``read`` parses its output."""
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Activity, ...]]
 
 
-def plain(statement: str, value: re.Pattern[str]) -> str:
-    """Return a statement without its values, which may be secrets, in one line."""
-    words = " ".join(value.sub("?", statement).split())
-    return words if len(words) <= _LONGEST else f"{words[:_LONGEST]}…"
+def plain(statement: str, value_pattern: re.Pattern[str]) -> str:
+    """Return the statement on one line, truncated, and with ? in place of its values, which may be secrets."""
+    redacted = " ".join(value_pattern.sub("?", statement).split())
+    return redacted if len(redacted) <= _LONGEST else f"{redacted[:_LONGEST]}…"

@@ -1,4 +1,4 @@
-"""Alerts: what an engine finds dangerous in its metrics, and what is known of those that are in force."""
+"""Alert rules that engines define on their metrics, and the alerts that are currently firing."""
 
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
@@ -7,22 +7,22 @@ from typing import Any
 
 from holdfast.model.probes import Output
 
-# The remedy of alerts that only programs get.
+# The remedy of alerts that are sent only to programs.
 NO_REMEDY = "nothing"
 
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """Something dangerous, as metrics tell it.
+    """An alerting rule.
 
-    - ``name``: what it is called, in one word. ``when``: an expression in PromQL with a result for each thing that is
-      wrong. ``for_s``: for how long it must be so, in seconds.
-    - ``what``: a sentence for who is told; ``{{ $labels.host }}`` and ``{{ $value }}`` stand for what was found.
+    - ``name``: a single word. ``when``: a PromQL expression with one result for each thing that is wrong.
+      ``for_s``: how long the condition must hold.
+    - ``what``: the message for the recipient; it may use ``{{ $labels.host }}`` and ``{{ $value }}``.
       ``remedy``: what to do.
-    - ``urgent``: customers notice it, or will within hours.
-    - ``follows``: a dead host brings it about on others: it is not told while one is dead.
-    - ``topic_label``: a label whose value names its section of the runbook. By default its own name does; write that
-      section in ``alerts.md`` of the component.
+    - ``urgent``: customers are affected, or will be within hours.
+    - ``follows``: a dead host causes this alert on other hosts, so it is suppressed while a host is dead.
+    - ``topic_label``: a label whose value names the runbook section; by default ``name`` does. Write that
+      section in the component's ``alerts.md``.
     """
 
     name: str
@@ -55,12 +55,12 @@ STANDBY_NOT_READY = Alert(
 def at_two_sites(alerts: tuple[Alert, ...]) -> tuple[Alert, ...]:
     """Return a database's alerts so that only the site in charge raises them, and the alert about the standby."""
     standby = 'holdfast_member_role{role="standby host"}'
-    return (*(replace(each, when=f"{each.when} unless on () {standby}") for each in alerts), STANDBY_NOT_READY)
+    return (*(replace(alert, when=f"{alert.when} unless on () {standby}") for alert in alerts), STANDBY_NOT_READY)
 
 
 @dataclass(frozen=True, slots=True)
 class ActiveAlert:
-    """An alert that is in force. ``since``: when it began. ``runbook``: the command that prints what to do."""
+    """A firing alert. ``what``: its message. ``since``: its start. ``runbook``: the command that prints the steps."""
 
     name: str
     what: str
@@ -71,16 +71,16 @@ class ActiveAlert:
     runbook_url: str = ""
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data, its moment in UTC."""
+        """Return the alert as stable JSON data, with its time in UTC."""
         return asdict(self) | {"since": self.since.astimezone(UTC).isoformat()}
 
 
 @dataclass(frozen=True, slots=True)
 class AlertCommands:
-    """Commands for a host that sends alerts. ``read`` raises ValueError.
+    """The commands for a host that sends alerts.
 
-    ``listing``: which there are. ``trial``: sends one, and waits until everybody has taken it or somebody refused it;
-    empty when nobody is told.
+    ``listing`` lists the active alerts; ``read`` parses its output, or raises ValueError. ``trial`` sends a test
+    alert and waits until all receivers accept it or one refuses; it is empty if there are no receivers.
     """
 
     listing: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""Announcing: how a provider or a name server is told where customers must go."""
+"""Options for announcing: updating a provider or name server so that traffic reaches the right host."""
 
 from typing import Annotated, Literal, Self
 
@@ -8,9 +8,9 @@ from holdfast.model.fields import Address, Duration, PackageName, Section, Shell
 
 # On an edge host, this file is written whenever the floating address comes or goes.
 HOLDER_FILE = "/run/holdfast-vip/holder"
-# This one says 1 while the host reaches no other edge host.
+# This file contains 1 while the host can reach no other edge host.
 ALONE_FILE = "/run/holdfast-vip/alone"
-# The API of a lab. No router passes such an address on, so only there may a token travel without TLS.
+# The API of a lab. Link-local addresses are not routed, so only here may a token be sent without TLS.
 LAB_ENDPOINT = "http://169.254.169.254"
 Endpoint = Annotated[
     str, matching(r"https?://[\w.-]+(:\d+)?", "an address without a path, such as https://192.0.2.1")

@@ -1,4 +1,4 @@
-"""Backups as they are listed: what each repository has of each database, and how far it reaches."""
+"""Backup listings: the backups that each repository holds of each database, and the time range that they cover."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, replace
@@ -10,7 +10,7 @@ from holdfast.model.task import Task
 
 # Where every server keeps the cluster's sealed state.
 STATE = "/var/lib/holdfast/state"
-# Why a rotation leaves the key of backups alone.
+# The reason why a rotation does not replace the backup encryption key.
 KEY_IS_KEPT = (
     "all backups are encrypted with it. It is useless without access to them: replace the credentials of any storage "
     "outside the cluster"
@@ -19,7 +19,7 @@ KEY_IS_KEPT = (
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """One backup: full, differential or incremental. ``data_bytes`` come back, ``stored_bytes`` are kept."""
+    """A full, differential or incremental backup. ``data_bytes``: its restored size; ``stored_bytes``: as stored."""
 
     label: str
     kind: str
@@ -30,25 +30,25 @@ class Backup:
 
 
 def time_of(seconds: float) -> datetime:
-    """Return a time that a server has given in seconds since 1970."""
+    """Convert a Unix time reported by a server to a datetime in UTC."""
     return datetime.fromtimestamp(seconds, UTC)
 
 
-def full_backup(listed: Mapping[str, Any]) -> Backup:
-    """Return a backup as our own programs list one."""
-    begun, ended = time_of(listed["begun"]), time_of(listed["ended"])
-    return Backup(listed["id"], "full", begun, ended, listed["data_bytes"], listed["stored_bytes"])
+def full_backup(record: Mapping[str, Any]) -> Backup:
+    """Build a full Backup from a record listed by one of Holdfast's own programs."""
+    begun, ended = time_of(record["begun"]), time_of(record["ended"])
+    return Backup(record["id"], "full", begun, ended, record["data_bytes"], record["stored_bytes"])
 
 
 @dataclass(frozen=True, slots=True)
 class Backups:
-    """What one repository has of one database, oldest first.
+    """The backups of one database in one repository, oldest first.
 
-    ``database``: what its members are called; ``place``: where the repository is. ``newest``: what was committed
-    before this moment can be brought back; None when nothing can. ``gaps``: from when to when it cannot, as WAL
-    or binlog is missing; ``is_cut``: it is missing after ``newest``, too. ``proven``: when it last passed a restore
-    test. ``problem``: why this is not known, or not well. ``number``: its position, if servers know it only by that.
-    ``fault``: why its newest backup cannot be relied on. An older one may still bring everything back.
+    ``database``: the name of its members. ``place``: the repository's location. ``newest``: the latest recovery
+    target, or None if nothing can be restored. ``gaps``: the (from, to) ranges that cannot be restored because WAL
+    or binlog is missing. ``is_cut``: log is also missing after ``newest``. ``proven``: the last passed restore test.
+    ``problem``: why this listing is missing or unreliable. ``number``: the repository's position, if servers identify
+    it only by that. ``fault``: why the newest backup is unreliable; an older one may still restore everything.
     """
 
     database: str
@@ -64,16 +64,16 @@ class Backups:
 
     @property
     def oldest(self) -> datetime | None:
-        """The earliest moment that can be brought back: the end of the oldest backup."""
+        """The earliest recovery target: the end of the oldest backup."""
         return self.backups[0].ended if self.backups else None
 
     @property
     def shortfall(self) -> str:
-        """Why the repository cannot bring back the newest data; "" if it can."""
+        """The reason why the repository cannot restore the newest data; "" if it can."""
         return self.problem or ("its archive has a gap" if self.is_cut else "" if self.backups else "no backup yet")
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data; moments in UTC, None for never."""
+        """Return the listing as stable JSON data; times are in UTC, and None means never."""
         return {
             "database": self.database,
             "place": self.place,
@@ -83,52 +83,53 @@ class Backups:
             "proven": _moment(self.proven),
             "problem": self.shortfall or self.fault,
             "backups": [
-                asdict(each) | {"begun": _moment(each.begun), "ended": _moment(each.ended)} for each in self.backups
+                asdict(backup) | {"begun": _moment(backup.begun), "ended": _moment(backup.ended)}
+                for backup in self.backups
             ],
         }
 
 
-def _moment(when: datetime | None) -> str | None:
-    return when.isoformat() if when else None
+def _moment(moment: datetime | None) -> str | None:
+    return moment.isoformat() if moment else None
 
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """A command, run as root on a member's host, that tells what the repositories have which it reaches.
+    """A command, run as root on a member's host, that lists the backups in all repositories reachable from there.
 
-    ``expected``: each `Backups.database` that this member is to back up.
+    ``expected``: the `Backups.database` names that this member should back up.
     """
 
     argv: tuple[str, ...]
     read: Callable[[Output], tuple[Backups, ...]]
     expected: frozenset[str]
-    # For the full archive of a distant repository. The program itself gives up on a dead one much sooner.
+    # Long enough for the full archive of a distant repository. The program gives up on a dead one much sooner.
     timeout_s: float = 600.0
 
 
 def listing_options(thorough: bool, folder: str) -> tuple[str, ...]:
-    """Return the options of the programs behind an `Inventory`."""
+    """Return the command-line options for the program that an `Inventory` runs."""
     return ("--from", folder) if folder else ("--try",) if thorough else ()
 
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """A database of an earlier moment, beside production. ``enter``: the command that opens it, as root there."""
+    """A database restored to an earlier time, beside production. ``enter``: the command to open it, run as root."""
 
     task: Task
     enter: tuple[str, ...]
 
 
-# Where the files and the target of a `StateCopy` are, on a server that has nothing of the cluster yet.
+# The folder for the files and target of a `StateCopy`, on a server that is not yet part of the cluster.
 FETCHED_IN = "/run/holdfast-storage"
 
 
 @dataclass(frozen=True, slots=True)
 class StateCopy:
-    """The cluster's own state, sealed, in a storage outside of the cluster: any empty server can get it from there.
+    """The sealed cluster state in an off-site storage, from which any empty server can fetch it.
 
-    ``files``: path → content, there only meanwhile; it names values as that of a `File` does. ``argv`` is run as root
-    where ``package`` is installed, and copies all files of the state into ``target``, an empty folder.
+    ``files``: path → content of temporary files, with value marks as in a `File`. ``argv`` runs as root once
+    ``package`` is installed, and copies all files of the state into ``target``, an empty folder.
     """
 
     place: str
@@ -138,21 +139,23 @@ class StateCopy:
     target: str
 
 
-def merged(answers: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
-    """Return what several members say as one: of each repository what the one says that knows most, then least.
+def merged(inventories: tuple[tuple[Backups, ...], ...]) -> tuple[Backups, ...]:
+    """Merge the listings of several members into one for each database and repository.
 
-    Who sees that something is wrong is right, unless it could not reach the repository, and another one could. Of two
-    moments the earlier one is certain.
+    A listing with backups wins, because the other member may not have reached the repository. Next, a listing that
+    reports a problem wins, and then the one with the earlier ``newest``, since only that time is certain.
     """
-    found: dict[tuple[str, str], Backups] = {}
-    for each in (one for answer in answers for one in answer):
-        key = (each.database, each.place)
-        known = found.get(key, each)
-        # Each host knows of its own restore tests only.
-        proven = max((one.proven for one in (known, each) if one.proven), default=None)
-        found[key] = replace(min(known, each, key=_certainty), proven=proven, fault=known.fault or each.fault)
-    return tuple(found[key] for key in sorted(found))
+    by_repository: dict[tuple[str, str], Backups] = {}
+    for listing in (entry for inventory in inventories for entry in inventory):
+        key = (listing.database, listing.place)
+        previous = by_repository.get(key, listing)
+        # Each host records only its own restore tests.
+        proven = max((candidate.proven for candidate in (previous, listing) if candidate.proven), default=None)
+        by_repository[key] = replace(
+            min(previous, listing, key=_certainty), proven=proven, fault=previous.fault or listing.fault
+        )
+    return tuple(by_repository[key] for key in sorted(by_repository))
 
 
-def _certainty(each: Backups) -> tuple[bool, bool, float]:
-    return not each.backups, not each.problem, each.newest.timestamp() if each.newest else float("inf")
+def _certainty(listing: Backups) -> tuple[bool, bool, float]:
+    return not listing.backups, not listing.problem, listing.newest.timestamp() if listing.newest else float("inf")

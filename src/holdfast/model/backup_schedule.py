@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
 WEEK_S = 7 * DAY_S
-# By so much the clocks of two hosts may differ. A time further in the future is from a wrong clock.
+# The tolerated clock skew between hosts. A time further in the future comes from a wrong clock.
 SKEW_S = HOUR_S
 # Backups are made at least daily.
 MAX_PAUSE_S = DAY_S + HOUR_S
-# The last resort of a wait for work that cannot be watched, such as a lock or a statement: a day for each terabyte.
+# The last-resort timeout for work whose progress is invisible, such as a lock or a statement: a day per terabyte.
 # A command that does the work itself gets `DATA_STALL` of `host/activity.py`.
 DATA_TIMEOUT_S = 7 * DAY_S
 # A failed retry waits this many times as long as it ran, so retries take a tenth of the host's time at most.
@@ -29,33 +29,33 @@ def last_scheduled(now: float, schedule: str) -> float:
 
 
 def is_backup_due(now: float, schedule: str, newest_begun: float) -> bool:
-    """Tell whether no backup has begun since the last scheduled time. ``newest_begun``: 0 if there is none."""
+    """Return whether no backup has begun since the last scheduled time. ``newest_begun``: 0 if there is none."""
     return newest_begun < last_scheduled(now, schedule)
 
 
-def is_due(now: float, last: float, period_s: float) -> bool:
-    """Tell whether a periodic job is due. It may be a little early: else a timer's jitter would skip a whole turn."""
-    return now - last > period_s - min(period_s / 6, HOUR_S) or last > now + SKEW_S
+def is_due(now: float, last_run: float, period_s: float) -> bool:
+    """Return whether a periodic job is due. It is due slightly early, so that timer jitter cannot skip a run."""
+    return now - last_run > period_s - min(period_s / 6, HOUR_S) or last_run > now + SKEW_S
 
 
 def retry_at(begun: float, failed: float, *, was_retry: bool) -> float:
-    """Return when a failed backup may be retried. An operator's own command never waits for that.
+    """Return when a failed backup may be retried. Backups started by an operator do not wait for this time.
 
-    The first retry comes soon: a single failure mostly means that a host restarted in the middle.
+    The first retry comes soon, because a single failure usually means that a host restarted during the backup.
     """
     backoff_s = RETRY_FACTOR * (failed - begun) if was_retry else 0.0
     return failed + min(max(backoff_s, MIN_RETRY_S), MAX_RETRY_S)
 
 
 def retention_start(backup_times: Iterable[float], now: float, keep_s: float) -> float:
-    """Return the Unix time back to which backups must reach, given the times of the clean ones.
+    """Return the Unix time back to which backups must reach, given the times of the clean backups.
 
-    A long pause between backups counts as one day. So neither an outage nor a clock that jumps ahead makes many
-    backups expire at once.
+    A long pause between backups counts as one day, so that neither an outage nor a forward clock jump expires many
+    backups at once.
     """
     start = now - keep_s
     later = now
-    for earlier in sorted((at for at in backup_times if at <= now), reverse=True):
+    for earlier in sorted((backup_time for backup_time in backup_times if backup_time <= now), reverse=True):
         if later - MAX_PAUSE_S <= start:
             break
         start -= max(later - earlier - MAX_PAUSE_S, 0)
@@ -64,12 +64,12 @@ def retention_start(backup_times: Iterable[float], now: float, keep_s: float) ->
 
 
 def restore_test_calendar(schedule: str, hosts: Sequence[str], host: str) -> str:
-    """Return the ``OnCalendar`` of a host's weekly restore test. The hosts' nights are spread over the week."""
+    """Return the ``OnCalendar`` value of a host's weekly restore test. Hosts are spread over the weekdays."""
     hour, _, minute = schedule.partition(":")
     day = WEEKDAYS[hosts.index(host) * len(WEEKDAYS) // len(hosts)]
     return f"{day} {(int(hour) + RESTORE_TEST_DELAY_H) % 24:02d}:{minute} UTC"
 
 
 def utc(seconds: float) -> str:
-    """Return a time as messages show it."""
+    """Format a Unix time for messages."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S} UTC"

@@ -1,6 +1,6 @@
-"""What `holdfast status` says of backups, and after how long, for every engine. Times are seconds since 1970.
+"""The backup warnings of `holdfast status` and their thresholds, for every engine. Times are Unix times.
 
-A ``subject`` completes "the backup …": "of postgres", "on b". A time of 0 stands for never, which is not yet a fault.
+A ``subject`` completes "the backup …": "of postgres", "on b". A time of 0 means never, which is not yet a fault.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,11 +10,11 @@ from typing import Any
 from holdfast.model.backup_schedule import HOUR_S
 from holdfast.model.warnings import Code, Warned
 
-# The timers of databases run at least once a minute; the one for files hourly, and a large backup takes its time.
+# Database timers run at least once a minute. The timer for files runs hourly, and a large backup can take long.
 STALLED_AFTER_S, FILES_STALLED_AFTER_S = 600.0, 4 * HOUR_S
 # A daily backup of this age was missed.
 OVERDUE_AFTER_S = 30 * HOUR_S
-# A repository that was away for a moment gets what it missed within half a minute.
+# After a brief outage, a repository catches up within half a minute.
 ARCHIVE_LAG_S = 120.0
 # The cluster's state is uploaded within half a minute of a change, with all new releases.
 STATE_LAG_S = 600.0
@@ -23,7 +23,7 @@ RestoreTests = Iterable[tuple[str, Mapping[str, Any]]]
 
 
 def minute(seconds: float) -> str:
-    """Return a time as `status` shows it."""
+    """Format a Unix time to the minute, as `status` shows it."""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
@@ -33,11 +33,11 @@ def stalled(last_run: float, now: float, after_s: float = STALLED_AFTER_S) -> It
         yield Code.BACKUP_TIMER_STALLED, f"the backup timer has not run since {minute(last_run)}"
 
 
-def failed(subject: str, why: str, newest: float = 0) -> Iterator[Warned]:
-    """Warn of a backup that has failed, if there is a reason ``why``."""
-    if why:
+def failed(subject: str, reason: str, newest: float = 0) -> Iterator[Warned]:
+    """Warn of a failed backup, unless ``reason`` is empty. ``newest`` is the time of the last good backup."""
+    if reason:
         last = f" (the last good one is from {minute(newest)})" if newest else ""
-        yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {why}"
+        yield Code.BACKUP_FAILED, f"the backup {subject} failed{last}: {reason}"
 
 
 def overdue(subject: str, newest: float, now: float) -> Iterator[Warned]:
@@ -46,36 +46,42 @@ def overdue(subject: str, newest: float, now: float) -> Iterator[Warned]:
         yield Code.BACKUP_OVERDUE, f"the newest backup {subject} is from {minute(newest)}"
 
 
-def not_archived(what: str, where: str, since: float, now: float, why: str = "") -> Iterator[Warned]:
+def not_archived(log_name: str, repository: str, since: float, now: float, reason: str = "") -> Iterator[Warned]:
     """Warn of WAL or binlog that has not reached a repository for too long."""
     if since and now - since > ARCHIVE_LAG_S:
-        yield Code.ARCHIVING_FAILING, f"{what} has not reached {where} since {minute(since)}" + (why and f": {why}")
+        yield (
+            Code.ARCHIVING_FAILING,
+            f"{log_name} has not reached {repository} since {minute(since)}" + (reason and f": {reason}"),
+        )
 
 
 def failed_restore_tests(tests: RestoreTests) -> Iterator[Warned]:
     """Warn of every repository whose last restore test has failed."""
-    for subject, each in tests:
-        if each["why"]:
-            at = minute(each["at"])
-            yield Code.RESTORE_TEST_FAILED, f"the backup {subject} failed its restore test at {at}: {each['why']}"
+    for subject, record in tests:
+        if record["why"]:
+            tested_at = minute(record["at"])
+            yield (
+                Code.RESTORE_TEST_FAILED,
+                f"the backup {subject} failed its restore test at {tested_at}: {record['why']}",
+            )
 
 
 def proven(tests: RestoreTests) -> dict[str, str]:
-    """Return the fact that says when a restore test last passed; none if none has run."""
-    times = [each.get("proven", 0) for _, each in tests]
+    """Return the fact "proven", the time of the last passed restore test; {} if no test has run."""
+    times = [record.get("proven", 0) for _, record in tests]
     return {"proven": str(max(times))} if times else {}
 
 
 def state_fault(repository: str, upload: Mapping[str, Any]) -> str:
-    """Return why a repository lacks the cluster's state, or "".
+    """Return the reason why a repository lacks the cluster's state, or "".
 
-    ``upload``: the record of the last attempt: ``why`` it failed, or that the repository is ``foreign``.
+    ``upload`` records the last attempt: ``why`` holds its error; ``foreign`` means another vault owns the repository.
     """
     if upload.get("foreign"):
-        # While a server keeps a state, `join` takes that one and asks no storage.
+        # As long as a server has a state, `join` uses it and does not query the storage.
         return (
             f"{repository} has the backups and the state of another vault, which are left alone: to go on with them, "
             "reinstall the servers and run holdfast join in a fresh folder; to start over, use another repository"
         )
-    why = upload.get("why")
-    return f"{repository} lacks the cluster's state, with the key of the backups: {why}" if why else ""
+    reason = upload.get("why")
+    return f"{repository} lacks the cluster's state, with the key of the backups: {reason}" if reason else ""

@@ -1,11 +1,11 @@
-"""What a thief could do to off-site backups, as a canary has shown it."""
+"""Whether an attacker could delete off-site backups, as tested with a canary file."""
 
 from dataclasses import dataclass
 from enum import StrEnum
 
 
 class Verdict(StrEnum):
-    """``LOCKED``: the canary has survived, but only by a lock that will end."""
+    """The outcome of a canary test. ``LOCKED``: the file survived, but only because of a lock that will expire."""
 
     DELETABLE = "deletable"
     LOCKED = "locked"
@@ -15,7 +15,7 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Canary:
-    """What came of the attempt to destroy a small file in a storage, with the keys of a host."""
+    """The result of trying to delete a small file in a storage with a host's keys. ``why`` explains the verdict."""
 
     place: str
     host: str

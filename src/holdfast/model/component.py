@@ -1,4 +1,4 @@
-"""The words in which components meet (offers and needs), and what each member is told."""
+"""The offers and needs that connect components, and the context that each member receives."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from holdfast.model.task import Task
 from holdfast.model.terms import Terms
 
 Protocol = Literal["tcp", "udp", "vrrp"]
-# The interface that has a host's address in a cluster with WireGuard.
+# The interface that carries a host's address in a cluster with WireGuard.
 TUNNEL = "wg-holdfast"
 # Files *.nft in this folder are loaded again when a host repairs its flushed firewall.
 FIREWALL_TABLES = "/etc/holdfast/firewall.d"
@@ -24,10 +24,10 @@ T_co = TypeVar("T_co", bound=Terms, covariant=True)
 
 @dataclass(frozen=True, slots=True)
 class Offer(Generic[T_co]):
-    """A service a member gives on a port; ``terms`` tell its clients how to use it. ``public``: to everybody.
+    """A service that a member provides on a port; ``terms`` describe how to use it. ``public``: open to everyone.
 
-    ``layer``: whose service it is, when the member only leads there; by default that of its own layer.
-    ``trusting``: it believes whoever connects; so on the cluster's hosts only its clients' own system users may.
+    ``layer``: the layer that owns the service, if the member only routes to it; by default the member's own layer.
+    ``trusting``: the service does not authenticate, so on cluster hosts only its clients' system users may connect.
     """
 
     terms: T_co
@@ -38,7 +38,7 @@ class Offer(Generic[T_co]):
 
     @property
     def kind(self) -> str:
-        """What it is, in one word."""
+        """The kind of service, such as `sql`."""
         return self.terms.kind
 
     @property
@@ -49,12 +49,12 @@ class Offer(Generic[T_co]):
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A service a member uses. ``scope="here"``: on its own host. ``first``: it must be up before.
+    """A service that a member uses. ``scope="here"``: on its own host. ``first``: the service must start first.
 
-    ``layer``: the layer that must give it; by default any that does. ``account``: what the client is called there, if
-    it shall have data of its own.
+    ``layer``: the layer that must provide it; by default any. ``account``: the client's account name at the service,
+    if the client needs data of its own.
     ``flow=False``: only the terms are needed, no connection is made.
-    Only offers of the member's own site meet a need; with ``scope="other site"``, only those of the other one.
+    Only offers of the member's own site meet a need; with ``scope="other site"``, only those of the other site.
     """
 
     kind: str
@@ -70,11 +70,11 @@ class Need:
 class Peer:
     """A connection that members of one component make among themselves.
 
-    ``twice``: each small packet is sent a second time, for words that cannot wait until TCP has noticed a loss.
-    ``sender``: only what this system user sends to the port, which has other clients as well.
-    ``transient``: the port is open only at times, and takes whoever connects for a peer: nobody may try it.
-    ``between_sites``: the members at the other site make it too. It must be encrypted.
-    ``outside``: it is made between the hosts' public addresses. It must be encrypted.
+    ``twice``: each small packet is sent twice, for messages that cannot wait for a TCP retransmission.
+    ``sender``: covers only the traffic of this system user, because the port also has other clients.
+    ``transient``: the port is open only at times and treats any client as a peer, so it must not be probed.
+    ``between_sites``: members at the other site also connect. The connection must be encrypted.
+    ``outside``: the connection is between the hosts' public addresses. It must be encrypted.
     """
 
     port: int
@@ -89,7 +89,7 @@ class Peer:
 
 @dataclass(frozen=True, slots=True)
 class Admission:
-    """A TCP port that is open to some ``networks`` outside the cluster, and to nobody else."""
+    """A TCP port that is open only to the given ``networks`` outside the cluster."""
 
     port: int
     networks: tuple[str, ...]
@@ -98,13 +98,13 @@ class Admission:
 
 @dataclass(frozen=True, slots=True)
 class Declaration:
-    """What a member offers and needs, how it talks to its peers, and the further TCP ``ports`` it listens on.
+    """A member's offers, needs and peer connections, and the additional TCP ``ports`` that it listens on.
 
-    ``user``: the system user by which it connects to others, "" for root or where it does not matter. ``untrusted``:
-    users by which it runs programs that it does not know.
+    ``user``: the system user that makes its outgoing connections, "" for root or if irrelevant. ``untrusted``: the
+    users under which it runs untrusted programs.
 
-    ``identities``: the purposes for which it must be known by a certificate, each a kind of offer. Its host has the
-    values ``pki/PURPOSE/HOST.crt`` and ``.key`` then; who lets in nobody else trusts ``pki/ca/PURPOSE.crt`` only.
+    ``identities``: the purposes (kinds of offer) for which it authenticates with a certificate. Its host then gets
+    ``pki/PURPOSE/HOST.crt`` and ``.key``; a server that admits only such clients trusts only ``pki/ca/PURPOSE.crt``.
     """
 
     offers: tuple[Offer[Terms], ...] = ()
@@ -118,9 +118,9 @@ class Declaration:
 
     @property
     def listens(self) -> frozenset[int]:
-        """All TCP ports that the member takes on its host."""
+        """All TCP ports that the member listens on."""
         peers = (peer.port for peer in self.peers if peer.protocol == "tcp")
-        admitted = (each.port for each in self.admissions)
+        admitted = (admission.port for admission in self.admissions)
         return frozenset((*self.ports, *peers, *admitted, *(offer.port for offer in self.offers)))
 
 
@@ -136,19 +136,19 @@ class Binding(Generic[T_co]):
 
 
 def bound(bindings: Iterable[Binding[Terms]], terms: type[T]) -> tuple[Binding[T], ...]:
-    """Return those bindings whose service is of a kind, known by its terms."""
+    """Return the bindings whose offer has terms of the class ``terms``."""
 
-    def fits(binding: Binding[Terms]) -> TypeGuard[Binding[T]]:
+    def is_of_kind(binding: Binding[Terms]) -> TypeGuard[Binding[T]]:
         return isinstance(binding.offer.terms, terms)
 
-    return tuple(binding for binding in bindings if fits(binding))
+    return tuple(binding for binding in bindings if is_of_kind(binding))
 
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """An allowed connection: ``source`` is a host's name, or "" for everybody in ``networks`` (none: anywhere).
+    """An allowed connection. ``source`` is a host name, or "" for any address in ``networks`` (empty: anywhere).
 
-    For the rest, see `Peer`.
+    For the other fields, see `Peer`.
     """
 
     source: str
@@ -165,12 +165,12 @@ class Flow:
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """All that a member's `build` and `probes` may know.
+    """All the information available to a member's `build` and `probes`.
 
-    ``spec``, ``layer`` and ``peers`` have the hosts of the member's own site only.
-    ``layer``: what it was placed for. ``accounts``: what those of its clients are called that have data of their own.
-    ``flows``: what comes to its host. ``outgoing``: what programs there may connect to. ``identities``: the purposes
-    for which the members of its host must be known.
+    ``spec``, ``layer`` and ``peers`` contain only the hosts of the member's own site.
+    ``layer``: the layer it was placed for. ``accounts``: the account names of its clients that have their own data.
+    ``flows``: the connections allowed to its host. ``outgoing``: the destinations allowed to programs there.
+    ``identities``: the purposes for which the members of its host need certificates.
     """
 
     spec: Spec
@@ -194,16 +194,20 @@ class Context:
         return bound(self.bindings, terms)
 
     def endpoints(self, terms: type[T]) -> tuple[list[str], list[str]]:
-        """Return ADDRESS:PORT of such a service on this host, and of the others in an order that spreads the load."""
-        near = [f"127.0.0.1:{each.offer.port}" for each in self.bound(terms) if each.host == self.host]
-        far = [f"{each.host.address}:{each.offer.port}" for each in self.bound(terms) if each.host != self.host]
-        turn = self.peers.index(self.host) % max(len(far), 1)
-        return near, [*far[turn:], *far[:turn]]
+        """Return ADDRESS:PORT of a service's local servers, and of its remote ones, rotated to spread the load."""
+        local = [f"127.0.0.1:{binding.offer.port}" for binding in self.bound(terms) if binding.host == self.host]
+        remote = [
+            f"{binding.host.address}:{binding.offer.port}"
+            for binding in self.bound(terms)
+            if binding.host != self.host
+        ]
+        offset = self.peers.index(self.host) % max(len(remote), 1)
+        return local, [*remote[offset:], *remote[:offset]]
 
 
 @dataclass(frozen=True, slots=True)
 class Drain:
-    """Commands that take a server out of use and put it back."""
+    """The commands that take a server out of service (``out``) and return it to service (``back``)."""
 
     out: tuple[str, ...]
     back: tuple[str, ...]
@@ -212,10 +216,10 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """A member on the same host, as somebody knows it who looks after it. ``vital``: customers depend on it.
+    """Another member on the same host, as seen by a component that supervises it. ``vital``: customers depend on it.
 
-    ``services``: those that it runs, unless it is part of the system. ``switchover``: None when nobody could take its
-    lead. ``application``: the name of its layer, if it is one. For the rest, see `Leading` and `Component`.
+    ``services``: its services, unless it is a system component. ``switchover``: None if no member could take over as
+    leader. ``application``: its layer's name, if it is an application. For the rest, see `Leading` and `Component`.
     """
 
     member: Member

@@ -1,4 +1,4 @@
-"""Contract: what an engine's folder exports, and all that the core can make of it."""
+"""The contract between the core and a component: everything that an engine's folder can export."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -33,15 +33,15 @@ _AWAY = while_one_is_left("it is away")
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What only the engine knows of a spec: `holdfast check`.
+    """Engine-specific rules and facts about a spec, for `holdfast check`.
 
-    - ``check``: errors. ``weaknesses``: weaknesses. ``notes``: what `holdfast describe` says about the layer.
-    - ``outage``: what customers notice when some of its members fail at once, by the rules that it follows itself.
-    - ``files``: option → path of small text files of the user, such as certificates; ``examine``: what is wrong with
-      their texts, by option. Nothing of them is in the design.
+    - ``check``: errors. ``weaknesses``: findings in a valid spec. ``notes``: text for `holdfast describe`.
+    - ``outage``: the effect on customers when several members fail at once, by the engine's own failover rules.
+    - ``files``: option → path of a small text file of the user, such as a certificate. ``examine``: validates the
+      contents of those files, keyed by option. The contents are not part of the design.
     - ``not_in_lab``: options that `holdfast lab copy` leaves out: they reach the outside, or fit real servers only.
     - ``not_alone``: options that `holdfast restore --survivor` removes: they need several hosts.
-    - ``guarantees``: of a database; `components/databases.py` derives rules from them.
+    - ``guarantees``: a database's guarantees, from which `components/databases.py` derives rules.
     """
 
     check: Callable[[Spec, Layer], Iterable[Problem]] = lambda _spec, _layer: ()
@@ -59,19 +59,19 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Leading:
-    """Members of which one leads: it is changed last, after it has given its lead away.
+    """Leadership among members. The leader is changed last, after a switchover.
 
-    - ``roles``: those of whoever leads. ``standby_roles``: those that it relies on; while fewer members have one than
-      before a change, no other member is interrupted.
-    - ``switchover``: the task by which a member gives its lead to a host; "": to any.
-    - ``in_place``: from the diffs of a leader's files, why its steps restart it without a switchover; else "".
-    - ``violations``: states of all members together that are unsafe, such as two leaders.
-    - ``irreplaceable``: from the readings of all others, why an empty member may not take the place of one now: a
-      quorum or the last copy of data would be lost. "" when it may.
-    - ``begin_term``: the command that tells a host which site is in charge from now on. ``open_gate``: the one
-      that lets it serve without asking anybody, once the other site is gone for good.
+    - ``roles``: the leader's roles. ``standby_roles``: the roles of the members that the leader relies on. While
+      fewer members have such a role than before a change, no other member is interrupted.
+    - ``switchover``: the task that moves the lead from a member to the given host, or to any host for "".
+    - ``in_place``: given the diffs of the leader's files, the reason to restart it without a switchover, or "".
+    - ``violations``: unsafe states of the group as a whole, such as two leaders.
+    - ``irreplaceable``: given the readings of all other members, the reason why a member cannot be replaced by an
+      empty one now (the quorum or the last copy of the data would be lost), or "".
+    - ``begin_term``: the command that sets, on one host, which site is in charge from now on. ``open_gate``: the
+      command that lets a host serve without consulting others, once the other site is permanently gone.
 
-    With two sites, ``violations`` and ``irreplaceable`` see the members of one.
+    With two sites, ``violations`` and ``irreplaceable`` receive the members of one site.
     """
 
     roles: tuple[str, ...] = ()
@@ -86,22 +86,22 @@ class Leading:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """What it takes to add and remove members while the others serve: `holdfast apply`, `holdfast remove`.
+    """How members are added and removed while the others serve: `holdfast apply`, `holdfast remove`.
 
-    - ``data``: the folders in which a member keeps data. They stay when it leaves.
-    - ``disposable``: the folders that are deleted then: useless outside the group, and in the way if it joins again.
-    - ``replicated``: members with data copy it from each other. They join and leave one at a time, while all others
+    - ``data``: a member's data folders. They are kept when the member leaves.
+    - ``disposable``: folders that are deleted when it leaves: useless outside the group, and in the way of a rejoin.
+    - ``replicated``: members copy their data from each other. They join and leave one at a time, while all others
       are healthy.
-    - ``archives``: the places that keep its history. ``history``: what a host among them gets from a former one.
-    - ``expel(context, host)``: the command by which a member makes the group forget a host; it may be repeated.
-    - ``forget(context, host)``: the command that undoes what a stopped member has left in force against a host that
-      is out of the cluster; it may be repeated.
-    - ``rebuild``: the command by which a member that does not lead quarantines its data and copies it from the
-      others. It may end before the copy does, if the member does not read as healthy until then. It may be repeated.
+    - ``archives``: the locations of the engine's history. ``history``: the data that moves to a new host among them.
+    - ``expel(context, host)``: the idempotent command by which a member removes a host from the group.
+    - ``forget(context, host)``: the idempotent command that lifts the measures which a stopped member has left in
+      force against a removed host.
+    - ``rebuild``: the idempotent command by which a non-leader quarantines its data and copies it from the others.
+      The command may exit before the copy is complete, provided that the member is not reported healthy until then.
       It is empty for a member that only votes.
-    - ``survive``: how the only member that is left continues, unless a new configuration is enough for that.
-    - ``leaves_first``: it draws visitors to its host, so it stops before all others there.
-    - ``forget_sites``: the command that removes what a second site has left in its data; it may be repeated.
+    - ``survive``: how the last remaining member continues alone; None if a new configuration is enough.
+    - ``leaves_first``: the member draws visitors to its host, so it stops before the other members there.
+    - ``forget_sites``: the idempotent command that removes the traces of a second site from the member's data.
     """
 
     data: Callable[[Context], tuple[str, ...]] = lambda _context: ()
@@ -119,15 +119,15 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Releases:
-    """How releases are made of a directory of the user: `holdfast release`, `holdfast run`.
+    """How a directory of the user becomes a release: `holdfast release`, `holdfast run`.
 
-    - ``source``: the path of that directory, "" for none. ``recipe``: how a release is made from it, by the texts of
-      its files; None when it is one as it is.
-    - ``prepared``: how the application's data tell which releases they fit.
-    - ``command``: how a command is run as a member itself would run it. ``host_command``: the same for a program of
-      the host that works on the member's files, if the member does not see the host's programs.
-    - ``weaknesses``: those that the files of that directory show.
-    - ``purge_cache``: the command that deletes the pages that the former release has cached; () for none.
+    - ``source``: the path of that directory, "" for none. ``recipe``: the build recipe, given a function that reads
+      the directory's files; None if no build is needed.
+    - ``prepared``: the query for the releases that the application's data has been prepared for.
+    - ``command``: wraps a command so that it runs as the member would run it. ``host_command``: the same for a host
+      program that works on the member's files, if the member cannot see the host's programs.
+    - ``weaknesses``: findings in the files of the directory.
+    - ``purge_cache``: the command that deletes the pages cached by the previous release; () for none.
     """
 
     source: Callable[[Layer], str] = lambda _layer: ""
@@ -141,22 +141,22 @@ class Releases:
 
 @dataclass(frozen=True, slots=True)
 class BackupTasks:
-    """What who keeps backups can do: `holdfast backup`, `holdfast restore`. ``asked``: when somebody asked for it.
+    """The operations of a backup engine: `holdfast backup`, `holdfast restore`. ``asked`` is the time of the request.
 
-    - ``inventory(context, thorough, folder)``: what the repositories have that a member reaches; ``thorough``: it
-      also tries whether new log arrives there. ``folder``: instead, what another site has in the storages elsewhere.
-    - ``back_up(contexts, asked)``: how the members of a component make backups now, if they make any; hosts that were
-      left out on purpose are not among them, and a known leader is the first. ``prove(context, asked)``: restores one
-      beside a database of this host, and reads it.
-    - ``start_due``: the command that starts the backups that are due, ahead of their timer. It does not wait.
-    - ``open_copy(context, database, target, asked)``: such a copy for people to look into; ``target``: of a `Moment`.
+    - ``inventory(context, thorough, folder)``: lists the repositories that a member can reach. ``thorough`` also
+      tests that new log arrives there. ``folder`` lists another site's off-site backups instead.
+    - ``back_up(contexts, asked)``: the tasks, if any, that make backups now. ``contexts`` omits hosts that were left
+      out on purpose, and begins with the leader if that is known.
+    - ``prove(context, asked)``: a restore test beside a database on this host.
+    - ``start_due``: the command that starts due backups ahead of their timer. It does not wait for them.
+    - ``open_copy(context, database, target, asked)``: a restored copy to inspect; ``target``: the recovery target.
     - ``restore_part(context, database, target, part, asked)``: restores a table or database in place.
-    - ``dump(context, database, target, name)``: the command that prints one database of such a copy, as SQL.
+    - ``dump(context, database, target, name)``: the command that prints one database of a restored copy as SQL.
     - ``restore_files(context, layer, wanted, missing, asked)``: restores an application's files on a host.
-    - ``state_copies``: where the cluster's own state is kept outside of it.
-    - ``storage_keys``: the folder in which a member has the files that open storages elsewhere, as NUMBER.OPTION.
+    - ``state_copies``: the off-site copies of the cluster's state.
+    - ``storage_keys``: the folder with a member's credentials for off-site storages, in files named NUMBER.OPTION.
 
-    All that are asked about one context return None when its member has nothing to do.
+    The functions that take a single context return None if that member has nothing to do.
     """
 
     inventory: Callable[[Context, bool, str], Inventory] | None = None
@@ -173,9 +173,9 @@ class BackupTasks:
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """How all members go back to an earlier moment: `holdfast restore`.
+    """Point-in-time recovery of all members: `holdfast restore`.
 
-    ``search(context, wanted)``: how one finds that moment. ``restore(contexts, readings, moment)``: the tasks.
+    ``search(context, wanted)`` finds the recovery target. ``restore(contexts, readings, target)`` returns the tasks.
     """
 
     search: Callable[[Context, str], Search]
@@ -184,10 +184,10 @@ class Recovery:
 
 @dataclass(frozen=True, slots=True)
 class Drills:
-    """What drills break, and what they watch.
+    """An engine's support for drills.
 
-    ``faults``: ways to break it that only this engine has, from the contexts of all members. ``watches``: roles that
-    one member at most may have, asked several times a second. ``milestones``: steps of a failover, in its journal.
+    ``faults``: engine-specific faults, given the contexts of all members. ``watches``: roles that at most one member
+    may hold, polled several times a second. ``milestones``: the journal messages that mark the steps of a failover.
     """
 
     faults: Callable[[tuple[Context, ...]], tuple[Fault, ...]] = lambda _contexts: ()
@@ -197,10 +197,10 @@ class Drills:
 
 @dataclass(frozen=True, slots=True)
 class Diagnostics:
-    """What explains an outage or a slow cluster: `holdfast diagnose`, `holdfast load`.
+    """An engine's help in explaining an outage or a slow cluster: `holdfast diagnose`, `holdfast load`.
 
-    ``symptoms``: what lines of its journal mean. ``activity(context, seconds)``: what its sessions are busy with.
-    ``migration_stall(database)``: of an engine whose schema changes stop all writes; its reason says for how long.
+    ``symptoms``: the meaning of its journal lines. ``activity(context, seconds)``: samples the work of its sessions.
+    ``migration_stall(database)``: if schema changes stop all writes, a probe whose reason reports for how long.
     """
 
     symptoms: tuple[Symptom, ...] = ()
@@ -210,11 +210,11 @@ class Diagnostics:
 
 @dataclass(frozen=True, slots=True)
 class Monitoring:
-    """What an engine does that looks after others.
+    """The hooks of an engine that monitors other members.
 
-    - ``look_after(context, neighbours)``: further parts, from all members on its host, in start order.
-    - ``alert_commands``: how it lists alerts, and sends one for trying: `holdfast alert`. ``log_search``: how its log
-      lines are searched: `holdfast logs`. ``web_console``: where it serves the page that shows the cluster.
+    - ``look_after(context, neighbours)``: additional parts, given all members on the host in start order.
+    - ``alert_commands``: list alerts and send a test alert (`holdfast alert`). ``log_search``: searches the stored
+      logs (`holdfast logs`). ``web_console``: where the engine serves the console page.
     """
 
     look_after: Callable[[Context, tuple[Neighbour, ...]], tuple[Part, ...]] | None = None
@@ -225,23 +225,23 @@ class Monitoring:
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """One engine. Its name and `build` are required; all else is optional.
+    """Holdfast's support for one engine. Only ``name`` and ``build`` are required.
 
-    It is used once for each layer of the spec that it serves, or runs beside. What the file does not name is used at
-    most once, for a layer without hosts that bears the component's own name.
+    A component has one instance for each layer that it serves or runs beside. A component that the cluster file does
+    not name has at most one instance, whose layer has no hosts and is named after the component.
 
-    - ``declare``: what it offers and needs on a host. ``build``: its parts there. ``probes``: how it is.
-    - ``purpose``: what it is there for, to people who do not know its name; a part of a sentence.
-    - ``kind``: the kind of layers it can serve. ``default``: it does so unless the file names another engine.
-      ``several``: a file may have more than one layer with it. ``options``: the keys of such a layer.
-    - ``aliases``: other names by which people ask for it. They are not accepted, but errors point from them to it.
-    - ``two_sites``: a layer with it may be in a file with sites: its data follow, or it needs none that do.
-    - ``beside``: the kind of layers for each of which it is used once, though another engine serves them.
+    - ``declare``: its offers and needs on a host. ``build``: its parts there. ``probes``: its health checks.
+    - ``purpose``: a sentence fragment that explains the engine to people who do not know it by name.
+    - ``kind``: the kind of layer that it serves. ``default``: it is used unless the file names another engine.
+      ``several``: more than one layer may use it. ``options``: the keys of such a layer.
+    - ``aliases``: other names that users may try. They are rejected, but the error suggests this engine.
+    - ``two_sites``: it may be used with two sites, because its data follows to the standby site or need not.
+    - ``beside``: it gets one instance for each layer of this kind, although another engine serves the layer.
     - ``place``: the hosts it runs on; by default those of the layer.
-    - ``vital``: customers depend on it. What is not vital makes a cluster degraded at most, never down, and holds up
-      neither an apply nor a drill. ``system``: it comes before all others on every host.
-    - ``drain(context, server)``: how it takes a server out of use while that is changed; None: it does not.
-    - ``drain_host``: what it does before its own host is patched, and afterwards. Both may be run more than once.
+    - ``vital``: customers depend on it. A non-vital component makes a cluster degraded at worst, never down, and
+      blocks neither an apply nor a drill. ``system``: it comes before all other components on every host.
+    - ``drain(context, server)``: how it takes a server out of use during a change; None if it does not.
+    - ``drain_host``: the commands to run before and after its own host is patched. Both must be idempotent.
     """
 
     name: str
@@ -274,7 +274,7 @@ class Component:
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """One use of a component in a cluster: what its members are called, the layer it serves, and where it runs."""
+    """One use of a component in a cluster: the name of its members, the layer it serves, and its hosts."""
 
     name: str
     component: Component
@@ -283,5 +283,5 @@ class Instance:
 
 
 def on_all_hosts(spec: Spec, _layer: Layer) -> tuple[str, ...]:
-    """Place a component on every host: a `Component.place` for those that are part of the system."""
+    """Place a component on every host. System components use this as their `Component.place`."""
     return tuple(host.name for host in spec.hosts)

@@ -1,4 +1,4 @@
-"""What lines of a journal mean, and what an outage was, as far as they tell."""
+"""The meaning of journal lines, and the diagnosis of an outage that is derived from them."""
 
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
@@ -7,38 +7,38 @@ from typing import Any
 
 
 class Rank(IntEnum):
-    """How near a symptom is to the beginning of an outage. Of several the lowest is where it began."""
+    """How close a symptom is to the root cause of an outage. The symptom with the lowest rank counts as the cause."""
 
-    # A machine: dead, cut off, or out of something that all on it need.
+    # A machine is dead, cut off, or out of a shared resource.
     MACHINE = 0
-    # A process: killed, or refused what it was given.
+    # A process was killed, or rejected its input.
     PROCESS = 1
-    # Something does not answer, and nobody says why.
+    # Something stopped responding, for no logged reason.
     SILENCE = 2
-    # What engines do about it.
+    # An engine's reaction to the failure.
     FOLLOWS = 3
-    # What customers saw.
+    # An effect that customers saw.
     NOTICED = 4
-    # A member that is down, and one that is weakened: the beginning only when nothing else tells one.
+    # A member is down or degraded. These count as the cause only if nothing else does.
     DOWN = 5
     WEAK = 6
 
     @property
     def begins(self) -> bool:
-        """Whether an outage can begin with it."""
+        """Whether a symptom of this rank can be the start of an outage."""
         return self not in (Rank.FOLLOWS, Rank.NOTICED)
 
 
 @dataclass(frozen=True, slots=True)
 class Symptom:
-    """A kind of log line, and what it means.
+    """A kind of log line, and its meaning.
 
-    - ``pattern``: a regular expression for its text. Its named groups may stand in ``what``; ``host`` is whom it is
-      about, when that is not the host that wrote it.
-    - ``what``: a sentence with ``{host}`` and ``{unit}``, who wrote the line. ``remedy``: what to do, "" for nothing.
-    - ``unit``: only lines of this systemd unit.
-    - ``is_host``: the line says that nobody hears from a host. Its own lines tell whether it was dead, stood still or
-      was cut off.
+    - ``pattern``: a regular expression for the message. Its named groups can be used in ``what``. The group ``host``
+      names the affected host, if that is not the host that wrote the line.
+    - ``what``: a description; ``{host}`` and ``{unit}`` are the line's origin. ``remedy``: advice, "" for none.
+    - ``unit``: match only lines of this systemd unit.
+    - ``is_host``: the line reports an unresponsive host. That host's own journal shows whether it was dead, frozen
+      or cut off.
     """
 
     rank: Rank
@@ -51,7 +51,7 @@ class Symptom:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Event:
-    """Something that happened; ``line``: the first log line that tells it, ``times``: how often it was told."""
+    """An event during an outage. ``line``: the first log line that reports it. ``times``: how often it was logged."""
 
     at: datetime
     host: str
@@ -61,13 +61,13 @@ class Event:
     times: int = 1
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data, its moment in UTC."""
+        """Return the event as stable JSON data, with its time in UTC."""
         return asdict(self) | {"at": self.at.astimezone(UTC).isoformat(timespec="milliseconds")}
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """An outage: where it began, what else went wrong, what followed, and what customers noticed, each in order."""
+    """An outage: its first cause, other failures, consequences, and effects on customers, each in order."""
 
     first: Event | None
     others: tuple[Event, ...] = ()
@@ -75,10 +75,10 @@ class Diagnosis:
     noticed: tuple[Event, ...] = ()
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data."""
+        """Return the diagnosis as stable JSON data."""
         return {
             "first": self.first and self.first.as_json(),
-            "others": [each.as_json() for each in self.others],
-            "followed": [each.as_json() for each in self.followed],
-            "noticed": [each.as_json() for each in self.noticed],
+            "others": [event.as_json() for event in self.others],
+            "followed": [event.as_json() for event in self.followed],
+            "noticed": [event.as_json() for event in self.noticed],
         }

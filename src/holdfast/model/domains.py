@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 
 def is_wildcard(name: str) -> bool:
-    """Tell whether a name is one like ``*.example.org``."""
+    """Return whether a name is a wildcard such as ``*.example.org``."""
     return name.startswith("*.")
 
 
@@ -14,10 +14,10 @@ def wildcard_of(name: str) -> str:
 
 
 def covers(names: Collection[str], name: str) -> bool:
-    """Tell whether a name is among others, itself or by a wildcard."""
+    """Return whether ``names`` contains ``name`` or its wildcard."""
     return name in names or wildcard_of(name) in names
 
 
 def visited(names: Collection[str]) -> tuple[str, ...]:
-    """Return names that a client can ask for: the exact ones first, then one below each wildcard."""
+    """Return names that a client can request: the exact ones first, then one example for each wildcard."""
     return tuple(name.replace("*", "any") for name in sorted(names, key=is_wildcard))

@@ -1,7 +1,7 @@
-"""Dumps of databases: how an engine reads one, and the talk by which it loads it.
+"""Database dumps: how an engine parses one, and the SQL script that loads it.
 
-An engine asks for statements to be run and is told the answers; whoever has a session runs them. So all that an
-engine knows of dumps is pure, and no program that takes commands besides SQL ever reads the text of a stranger.
+The script is a generator that yields statements and receives their results; the caller runs them in its session. So
+an engine's dump code is pure, and an untrusted dump never reaches a client that accepts commands besides SQL.
 """
 
 import re
@@ -12,39 +12,39 @@ from typing import Any, TypeAlias, TypeVar
 from holdfast.model.errors import KnownError
 
 T = TypeVar("T")
-# So much is sent at once; in a cluster that copies transactions as a whole it is also the size of one.
+# The size of one batch. In a cluster that replicates whole transactions, it is also the size of a transaction.
 BATCH_BYTES = 2**20
-# Neither engine takes a longer statement or row. Without a limit, a small compressed file could fill all memory.
+# Neither engine accepts a longer statement or row. Without a limit, a small compressed file could fill all memory.
 STATEMENT_BYTES_MAX = 2**30
-# Follows an application's account in the name of the account and the database in which a dump is tried.
+# Appended to an application's account name, for the account and database of a trial import.
 TRIAL = "-trial"
 TRUNCATED = "the dump has no end: its last lines are missing. Make it again, or copy it again"
 _BLANK = re.compile(rb"\s*+")
 Rows: TypeAlias = tuple[tuple[Any, ...], ...]
-# Tells whether a column takes a text whole. Dumps switch strict mode off, so a longer one is cut without a word.
+# Returns whether a text fits into a column. Dumps turn strict mode off, so a longer text is silently truncated.
 Fits: TypeAlias = Callable[[bytes], bool]
-# Gets the name of a table, a text in one of its rows, and what fits there; returns the text to load.
+# Takes a table name, a text from one of its rows, and the column's `Fits`; returns the text to load.
 Edit: TypeAlias = Callable[[str, bytes, Fits], bytes]
 
 
 class DumpError(KnownError):
-    """A dump that cannot be loaded; the message says why, and what helps."""
+    """A dump cannot be loaded. The message gives the reason and a remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """What the database answers instead of rows when it refuses a statement."""
+    """The error that the database returns instead of rows when it rejects a statement."""
 
     message: str
 
 
 @dataclass(frozen=True, slots=True)
 class Ask:
-    """Statements for the database.
+    """Statements to send to the database.
 
-    - ``line``: where they begin in the dump; 0 for those of our own.
-    - ``data``: what the server reads after the statement.
-    - ``may_fail``: a refusal is an answer like others; else it is the end.
+    - ``line``: their first line in the dump; 0 for Holdfast's own statements.
+    - ``data``: input that the server reads after the statement.
+    - ``may_fail``: an error is returned as a `Refusal` instead of aborting the script.
     """
 
     text: bytes
@@ -55,7 +55,7 @@ class Ask:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A statement of a dump, or a comment between two; the line on which it begins, and the rows that follow it."""
+    """A statement of a dump, or a comment between two, with its first line number and the rows that follow it."""
 
     text: bytes
     line: int
@@ -69,10 +69,10 @@ Load: TypeAlias = Callable[[Iterable[bytes], str, bool], Talk[Talk[tuple[str, ..
 
 @dataclass(slots=True)
 class Contents:
-    """What a dump has, as it is read. ``rows``: how many, by table. ``changed``: what is not loaded as it is written.
+    """A summary of a dump, filled in while it is read. ``rows``: the row count of each table.
 
-    ``changed`` has the things that a sentence is true of: ``{"became InnoDB tables": {"orders": None}}``.
-    ``size_bytes``: of the file, unpacked. ``views``: their names, written like those of tables.
+    ``changed``: the objects that are not loaded verbatim, by change: ``{"became InnoDB tables": {"orders": None}}``.
+    ``size_bytes``: the uncompressed size. ``views``: view names, in the same format as table names.
     """
 
     rows: dict[str, int] = field(default_factory=dict)
@@ -80,37 +80,37 @@ class Contents:
     size_bytes: int = 0
     views: set[str] = field(default_factory=set)
 
-    def note(self, sentence: str, thing: str) -> None:
-        """Remember that something is not loaded as it is written."""
-        self.changed.setdefault(sentence, {})[thing] = None
+    def note(self, sentence: str, name: str) -> None:
+        """Record that the object ``name`` is not loaded verbatim; ``sentence`` describes the change."""
+        self.changed.setdefault(sentence, {})[name] = None
 
     def add(self, table: str, rows: int) -> None:
-        """Count rows of a table."""
+        """Add to the row count of a table."""
         self.rows[table] = self.rows.get(table, 0) + rows
 
 
 @dataclass(frozen=True, slots=True)
 class Dumps:
-    """How dumps come into a database of an engine.
+    """An engine's functions for importing dumps.
 
-    ``load`` and ``count`` get the database of their session. That is the application's own, or one that belongs to a
-    temporary account of the same name: a trial's, or the one that ``beside`` names. The rest runs as the application.
+    ``load`` and ``count`` receive their session's database: the application's own, or that of a temporary account of
+    the same name (for a trial, or as named by ``beside``). The other scripts run as the application.
 
-    - ``known``: whether a dump is one of its own, by its first bytes; ``takes``: what that is, in words.
-    - ``export``: the command that prints one on the old server.
-    - ``read``: what is in a whole dump. Raises DumpError.
-    - ``portable``: turns the output of `SqlTerms.dump_command` into an export that no client finds a command in;
-      None if it is one already. Raises DumpError.
-    - ``present``: the tables and views that are there now. Raises DumpError if they could not be replaced.
-    - ``server_address``: a query for the address of the member that a session has reached.
-    - ``load(dump, database, replace)``: loads it where nobody sees it, and returns the talk that puts it in place: a
-      short one, that nobody should interrupt. Until then all is as it was. That one returns what the database would
-      not take, though the dump can do without. Raises DumpError.
-    - ``clean(database)``: removes what a load left that did not end; None when nothing is left.
-    - ``count(database, tables)``: how many rows a load has brought, asked before it is in place; None for no table.
-      Tables that ``load`` leaves out on purpose are absent.
+    - ``known``: recognises the engine's dumps by their first bytes. ``takes``: describes the accepted format.
+    - ``export``: the command that prints a dump on the old server.
+    - ``read``: summarises a whole dump. Raises DumpError.
+    - ``portable``: converts the output of `SqlTerms.dump_command` into an export without client commands; returns
+      None if no conversion is needed. Raises DumpError.
+    - ``present``: the existing tables and views. Raises DumpError if they could not be replaced.
+    - ``server_address``: a query for the address of the member that a session is connected to.
+    - ``load(dump, database, replace)``: loads the dump invisibly, and returns a second script that puts it in place.
+      Nothing changes before that script, which is short and should not be interrupted. It returns the optional parts
+      of the dump that the database rejected. Raises DumpError.
+    - ``clean(database)``: removes the leftovers of an interrupted load; None if the engine leaves none.
+    - ``count(database, tables)``: the loaded rows of each table, counted before they are put in place; None for a
+      missing table. Tables that ``load`` skips on purpose are omitted.
     - ``beside(database)``: where a real import is loaded; None for a transaction in the application's database.
-    - ``texts(dump, table)``: the texts in the rows of a table. ``editing``: a ``load`` that changes texts on the way.
+    - ``texts(dump, table)``: the text values in a table's rows. ``editing``: a ``load`` that edits text values.
     """
 
     known: Callable[[bytes], bool]
@@ -128,37 +128,37 @@ class Dumps:
     editing: Callable[[Edit], Load] | None = None
 
 
-def batched(statements: Iterable[Statement], first: bytes = b"", last: bytes = b"") -> Iterator[Statement]:
-    """Yield statements; INSERTs that follow each other are sent as one, for each answer takes its time on the way.
+def batched(statements: Iterable[Statement], prefix: bytes = b"", suffix: bytes = b"") -> Iterator[Statement]:
+    """Yield the statements, with consecutive INSERTs joined into one to save round trips.
 
-    ``first`` and ``last`` are put around several.
+    The statements ``prefix`` and ``suffix`` enclose each batch of more than one INSERT.
     """
-    inserts, size = list[Statement](), 0
-    for each in statements:
-        is_insert = each.text[:7].upper().startswith((b"INSERT", b"REPLACE"))
-        if inserts and (not is_insert or size + len(each.text) > BATCH_BYTES):
-            yield _together(inserts, first, last)
-            inserts, size = [], 0
+    inserts, batch_bytes = list[Statement](), 0
+    for statement in statements:
+        is_insert = statement.text[:7].upper().startswith((b"INSERT", b"REPLACE"))
+        if inserts and (not is_insert or batch_bytes + len(statement.text) > BATCH_BYTES):
+            yield _together(inserts, prefix, suffix)
+            inserts, batch_bytes = [], 0
         if is_insert:
-            inserts.append(each)
-            size += len(each.text)
+            inserts.append(statement)
+            batch_bytes += len(statement.text)
         else:
-            yield each
+            yield statement
     if inserts:
-        yield _together(inserts, first, last)
+        yield _together(inserts, prefix, suffix)
 
 
-def _together(inserts: list[Statement], first: bytes, last: bytes) -> Statement:
+def _together(inserts: list[Statement], prefix: bytes, suffix: bytes) -> Statement:
     if len(inserts) == 1:
         return inserts[0]
-    texts = (first, *(each.text for each in inserts), last)
+    texts = (prefix, *(insert.text for insert in inserts), suffix)
     return Statement(b";\n".join(filter(None, texts)), inserts[0].line)
 
 
 class Text:
-    """A text that comes in pieces and is taken from its front. ``line``: the number of the first one that is left.
+    """A buffer over a text that arrives in pieces and is consumed from the front.
 
-    What is left begins at ``at`` in ``buffer``.
+    The unconsumed text starts at index ``at`` of ``buffer``, on line ``line``. Methods count offsets from there.
     """
 
     def __init__(self, pieces: Iterable[bytes]) -> None:
@@ -169,59 +169,59 @@ class Text:
         return len(self.buffer) - self.at
 
     def more(self) -> bool:
-        """Add to what is there, as much again, so that a long text is not copied often. False at its end.
+        """Read more input, doubling the buffer so that a long text is rarely copied. Return False at the end.
 
-        Raises DumpError beyond `STATEMENT_BYTES_MAX`.
+        Raises DumpError if the unconsumed text exceeds `STATEMENT_BYTES_MAX`.
         """
         if len(self) > STATEMENT_BYTES_MAX:
             raise DumpError(f"what begins on line {self.line} is longer than a database takes: the dump is damaged")
         wanted_bytes = min(len(self), STATEMENT_BYTES_MAX - len(self))
-        found, size = [self.buffer[self.at :]], 0
-        while size <= wanted_bytes and (piece := next(self._pieces, b"")):
-            found.append(piece)
-            size += len(piece)
-        self.buffer, self.at = b"".join(found), 0
-        return size > 0
+        pieces, added_bytes = [self.buffer[self.at :]], 0
+        while added_bytes <= wanted_bytes and (piece := next(self._pieces, b"")):
+            pieces.append(piece)
+            added_bytes += len(piece)
+        self.buffer, self.at = b"".join(pieces), 0
+        return added_bytes > 0
 
     def take(self, size: int) -> bytes:
-        """Take so many bytes away."""
+        """Consume and return up to ``size`` buffered bytes."""
         taken = self.buffer[self.at : self.at + size]
         self.at += len(taken)
         self.line += taken.count(b"\n")
         return taken
 
     def take_line(self) -> bytes:
-        """Take the rest of a line away, and return it without what is blank at its end."""
+        """Consume the rest of the line, and return it without trailing whitespace."""
         end = self.find(b"\n")
         return self.take(end if end >= 0 else len(self)).rstrip()
 
     def take_to(self, end: int) -> bytes:
-        """Take away what ends there. Raises DumpError when it has no end (-1)."""
+        """Consume and return the text up to the offset ``end``. Raises DumpError for -1 (no end was found)."""
         if end < 0:
             raise DumpError(f"the dump ends in the middle of what begins on line {self.line}: make or copy it again")
         return self.take(end)
 
-    def behind(self, sought: bytes, start: int) -> int:
-        """Return how far away the end of something is, -1 when it does not come."""
-        found = self.find(sought, start)
-        return found + len(sought) if found >= 0 else -1
+    def behind(self, needle: bytes, start: int) -> int:
+        """Return the offset just past the next ``needle``, or -1 if there is none."""
+        position = self.find(needle, start)
+        return position + len(needle) if position >= 0 else -1
 
-    def find(self, sought: bytes, start: int = 0) -> int:
-        """Return how far away something is, -1 when it does not come."""
-        while (found := self.buffer.find(sought, self.at + start)) < 0:
-            start = max(start, len(self) - len(sought) + 1)
+    def find(self, needle: bytes, start: int = 0) -> int:
+        """Return the offset of the next ``needle``, reading more input as needed; -1 if there is none."""
+        while (position := self.buffer.find(needle, self.at + start)) < 0:
+            start = max(start, len(self) - len(needle) + 1)
             if not self.more():
                 return -1
-        return found - self.at
+        return position - self.at
 
-    def pass_over(self, plain: re.Pattern[bytes], start: int) -> int:
-        """Return how far one gets from somewhere by a pattern that takes a bounded part at a time."""
-        while (found := plain.match(self.buffer, self.at + start)) and found.end() > self.at + start:
-            start = found.end() - self.at
+    def pass_over(self, pattern: re.Pattern[bytes], start: int) -> int:
+        """Return the offset after repeated matches of ``pattern`` from ``start``. Each match has a bounded length."""
+        while (match := pattern.match(self.buffer, self.at + start)) and match.end() > self.at + start:
+            start = match.end() - self.at
         return start
 
     def skip_blanks(self) -> None:
-        """Take away what is blank at the front."""
+        """Consume leading whitespace."""
         while blank := _BLANK.match(self.buffer, self.at):
             self.take(blank.end() - self.at)
             if len(self) or not self.more():

@@ -1,4 +1,4 @@
-"""Who on a host may connect to what in the cluster. Loopback is a network, too, and other applications are on it."""
+"""Rules for a host's outgoing connections in the cluster. They cover loopback, which applications share."""
 
 from dataclasses import dataclass
 
@@ -7,11 +7,11 @@ from holdfast.model.parts import User
 
 @dataclass(frozen=True, slots=True)
 class UntrustedUser:
-    """A system user by which a member runs programs that nobody here has read: those of an application, of a build.
+    """A system user that runs unreviewed code for a member, such as an application or a build.
 
-    Of the cluster they reach the public ports, the member's own, and what it needs of the kinds in ``uses``.
-    ``ids``: the first and last number of further users of the same programs, who have no names.
-    ``layer``: whose programs they are. ``barred``: TCP ports that are closed to them outside the cluster, too.
+    In the cluster it may reach only public ports, the member's ports, and needed services of the kinds in ``uses``.
+    ``ids``: the first and last UID of further, unnamed users that run the same code.
+    ``layer``: the layer that the code belongs to. ``barred``: TCP ports that are blocked outside the cluster, too.
     """
 
     user: User
@@ -23,7 +23,7 @@ class UntrustedUser:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What such a user reaches: pairs of address and port, and its ``own`` ports, on which it may listen as well."""
+    """The ports open to an untrusted user. ``uses``: address and port pairs. ``own``: ports it may also listen on."""
 
     untrusted: UntrustedUser
     own: tuple[int, ...]
@@ -32,7 +32,7 @@ class Reach:
 
 @dataclass(frozen=True, slots=True)
 class Trusting:
-    """A port that believes whoever connects, and the system users of this host that may, beside root."""
+    """A port without authentication, and the system users of this host that may connect to it, besides root."""
 
     address: str
     port: int
@@ -41,7 +41,7 @@ class Trusting:
 
 @dataclass(frozen=True, slots=True)
 class Outgoing:
-    """The rules of one host. ``ports``: all of the cluster; ``closed``: those that are not for everybody."""
+    """The egress rules of one host. ``ports``: all ports of the cluster. ``closed``: the non-public ones."""
 
     reaches: tuple[Reach, ...]
     trusting: tuple[Trusting, ...]

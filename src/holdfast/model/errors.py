@@ -1,4 +1,4 @@
-"""What can go wrong in ways we know, and the exit codes that tell it to other programs."""
+"""Expected errors, and the exit codes that report them to other programs."""
 
 from enum import IntEnum
 from typing import Any
@@ -20,25 +20,25 @@ class Exit(IntEnum):
 
 
 class KnownError(Exception):
-    """Something went wrong in a way we know; the message says what, where, why and what to try.
+    """An expected error. The message says what failed, where, why, and what to try.
 
-    It is printed in words, never as a traceback, and the command line ends with the code ``exit``.
+    The CLI prints the message without a traceback, and exits with the code ``exit``.
     """
 
     exit = Exit.ERROR
 
     def faults(self) -> list[dict[str, Any]]:
-        """Return every single fault as JSON data: ``text``, and ``file``, ``line``, ``column``, ``hint`` if known."""
+        """Return the single errors as JSON data: ``text``, and ``file``, ``line``, ``column``, ``hint`` if known."""
         return [{"text": str(self)}]
 
 
 class UsageError(KnownError):
-    """The command line asks for something that is not there."""
+    """The command line refers to something that does not exist."""
 
     exit = Exit.USAGE
 
 
 class StoppedError(KnownError):
-    """Ctrl-C came while something was under way; the message says how to go on."""
+    """Ctrl-C interrupted an operation. The message says how to continue."""
 
     exit = Exit.INTERRUPTED

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One sentence with its facts. ``waiting`` marks progress that the next event may replace on a terminal."""
+    """One message with its facts. ``waiting`` marks a progress line that the next event may replace on a terminal."""
 
     text: str
     facts: Mapping[str, str | float] = field(default_factory=dict)

@@ -1,8 +1,8 @@
-"""Faults: ways to break a running cluster on purpose, as values. Nothing here does anything.
+"""Faults: ways to break a running cluster on purpose. These are plain values without side effects.
 
-A fault is aimed at a word (``leader``, ``vip_holder``, ``zone:rack1``) that is resolved when the fault is due. For
-the hosts that it means then, the fault has injections: commands for one place each, the commands that undo them, and
-one that gives evidence. A place is a host, reached by SSH, or HYPERVISOR: the computer that runs a lab's machines.
+A fault has a target (``leader``, ``vip_holder``, ``zone:rack1``) that is resolved to hosts when the fault is due. For
+those hosts the fault returns injections: the commands that inject it at one place, undo it, and collect evidence.
+A place is a host, reached by SSH, or HYPERVISOR: the computer that runs a lab's machines.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,13 +12,13 @@ from typing import Protocol
 from holdfast.model.probes import Output
 
 Argv = tuple[str, ...]
-# The place of injections that come from under the machines (power, cables, disks): only a lab has it.
+# The place of injections from outside the machines (power, cables, disks). Only a lab has one.
 HYPERVISOR = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What shows that an injection works: a command for its place, run while it is in force, and a pure reader.
+    """Proof that an injection works: a command that runs at its place while it is active, and a pure parser.
 
     ``read`` returns a sentence with the numbers ("1,204 frames dropped"), or "" when there is no evidence.
     """
@@ -30,10 +30,10 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """What is done on one place.
+    """The commands that inject and undo a fault at one place.
 
-    ``heal`` must be safe to run twice, and without ``inject`` having run. ``evidence``: all of them must hold.
-    ``once``: it is over as soon as it is done (a kill); nothing has to be undone, ``heal`` is empty.
+    ``heal`` must be safe to run twice, and without ``inject`` having run. All of ``evidence`` must hold.
+    A one-off injection, such as a kill, has nothing to undo: its ``heal`` is empty.
     """
 
     place: str
@@ -43,39 +43,39 @@ class Injection:
 
     @property
     def once(self) -> bool:
-        """Whether it leaves nothing in force that would have to be undone."""
+        """Whether the injection is a one-off that leaves nothing to undo."""
         return not self.heal
 
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """Where a fault is injected: the hosts that its word means, and all hosts of the cluster."""
+    """The ``hosts`` that a fault's target resolves to, and all hosts of the cluster (``everyone``)."""
 
     hosts: tuple[str, ...]
     everyone: tuple[str, ...]
 
 
 class Hypervisor(Protocol):
-    """The computer that runs the machines, where it is ours. Methods return injections; none does anything yet.
+    """The computer that runs the machines, if Holdfast controls it. Methods return injections and run nothing.
 
-    ``lacks(capability)``: why ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk``, ``full_disk``,
-    ``snapshot`` or ``memory`` cannot be used here, "" when it can.
+    Its capabilities are ``power``, ``freeze``, ``cut``, ``loss``, ``delay``, ``slow_disk``, ``full_disk``,
+    ``snapshot`` and ``memory``.
     """
 
     def lacks(self, capability: str) -> str:
-        """Return why this hypervisor cannot do that, "" when it can."""
+        """Return the reason why a capability is unavailable, or "" if it is available."""
 
     def power_off(self, *hosts: str) -> Injection:
-        """Cut the power of hosts at the same moment: they lose what they have not flushed. Healing gives it back."""
+        """Cut the power of hosts simultaneously, so that they lose unflushed writes. Healing restores the power."""
 
     def snapshot(self, host: str) -> Injection:
-        """Cut a host's power, and save its disk. Healing gives the power back."""
+        """Cut a host's power, and save its disk. Healing restores the power."""
 
     def revert(self, host: str) -> Injection:
-        """Cut a host's power, and reset its disk to the last snapshot. Healing gives the power back."""
+        """Cut a host's power, and reset its disk to the last snapshot. Healing restores the power."""
 
     def freeze(self, host: str) -> Injection:
-        """Stop all of a machine at once, as a paused virtual machine; its clock goes on."""
+        """Suspend a whole machine, like a paused virtual machine. Its clock keeps running."""
 
     def cut(self, directions: tuple[tuple[str, str], ...]) -> Injection:
         """Drop all frames from the first host of each pair to the second. "" stands for all others and clients.
@@ -84,16 +84,16 @@ class Hypervisor(Protocol):
         """
 
     def lose(self, hosts: Sequence[str], percent: int) -> Injection:
-        """Drop that share of all frames to and from hosts, once for each frame, SSH of this computer excepted."""
+        """Drop ``percent`` of the frames to and from hosts, once per frame. SSH from this computer is exempt."""
 
     def delay(self, host: str, delay_ms: int, jitter_ms: int) -> Injection:
         """Delay every frame to and from a host."""
 
     def slow_disk(self, host: str, writes_per_s: int) -> Injection:
-        """Let few writes a second reach a host's disk."""
+        """Limit the number of writes per second to a host's disk."""
 
     def hang_disk(self, host: str) -> Injection:
-        """Let no write reach a host's disk; all of them wait, and end when it is healed."""
+        """Block all writes to a host's disk. They complete when the fault is healed."""
 
     def limit_memory(self, host: str) -> Injection:
         """Leave a host no more memory than its processes hold: it thrashes, and the OOM killer acts."""
@@ -103,17 +103,17 @@ class Hypervisor(Protocol):
 class Fault:
     """One way to break something.
 
-    - ``name``: short, unique in a design after its component was put before it (``postgres-kill``).
-    - ``title``: what is done, one sentence in the present tense with ``{hosts}``.
-    - ``target``: the word it is aimed at unless a drill aims elsewhere.
-    - ``promise``: what must hold nevertheless, one sentence.
+    - ``name``: short, and unique in a design once prefixed with the component (``postgres-kill``).
+    - ``title``: the action, as one sentence in the present tense with ``{hosts}``.
+    - ``target``: the default target; a drill may override it.
+    - ``promise``: what must hold despite the fault, one sentence.
     - ``diagnosis``: the correct diagnosis afterwards, one sentence with ``{hosts}``.
-    - ``codes``: where it stands in the catalogue of faults (``A1``).
-    - ``hold_s``: how long it stays in force, in seconds, unless a drill says otherwise.
-    - ``injections(targets, hypervisor)``: what is done. ``hypervisor`` is None where nothing is ours but SSH.
-    - ``needs``: capabilities of the hypervisor it uses; none: it is done over SSH alone, and safe to do so.
+    - ``codes``: its entries in the catalogue of faults (``A1``).
+    - ``hold_s``: how long it stays active; a drill may override this.
+    - ``injections(targets, hypervisor)``: its injections. ``hypervisor`` is None if Holdfast has SSH access only.
+    - ``needs``: the hypervisor capabilities that it uses. Without any, it is safely injected over SSH alone.
     - ``is_drill``: it is a drill by itself, though the catalogue has no code for it. ``fast``: that drill belongs
-      to the suite of ten minutes.
+      to the ten-minute suite.
     """
 
     name: str
@@ -131,10 +131,10 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Milestone:
-    """A step of a failover that an engine writes into its journal.
+    """A step of a failover that an engine logs in its journal.
 
-    ``phase``: ``detect`` (the loss is noticed), ``elect`` (who takes over is agreed), ``promote`` (the new leader
-    accepts writes) or ``route`` (clients are led there). ``pattern``: a regular expression for the message.
+    ``phase``: ``detect`` (the loss is noticed), ``elect`` (a successor is chosen), ``promote`` (the new leader
+    accepts writes) or ``route`` (clients are routed to it). ``pattern``: a regular expression for the message.
     """
 
     phase: str

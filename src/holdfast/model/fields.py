@@ -1,7 +1,7 @@
-"""The kinds of words that a person writes into a cluster file: each kind is checked here, for every engine alike.
+"""The types of values in a cluster file, with validators that all engines share.
 
-A checker returns the word as it is used, or raises `WordError`: what it must be, and what to write instead. What is
-refused here can be valid nowhere; everything else is quoted where it lands (`model/quoting.py`).
+A validator returns the normalised value, or raises `WordError` with the requirement and a hint. Only values that are
+valid nowhere are rejected here; everything else is quoted where it is used (`model/quoting.py`).
 """
 
 import re
@@ -17,25 +17,25 @@ PACKAGE = "[a-z0-9][a-z0-9+.-]*[a-z0-9+.]"
 _LABEL = "[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 DOMAIN = rf"(?=.{{1,253}}$){_LABEL}(\.{_LABEL})*"
 VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
-# Behind a # stands what a client never sends.
+# Excludes #, because clients never send a fragment.
 URL_PATH = '/[!"$-~]{0,2000}'
 TEXT_MAX_BYTES = 100_000
-# What systemd would read as "run it with more rights", "never mind if it fails" and the like.
+# Command prefixes that systemd interprets, for example as "run with more privileges" or "ignore failure".
 _PREFIXES = "+!@:-|"
 _BUILTINS = {".", "alias", "cd", "eval", "exec", "export", "set", "source", "ulimit", "umask", "unset"}
-# By what a file beside the application is run; `env` starts any program there is.
+# The interpreter for a script of the application, by file extension. Other files are started with `env`.
 _RUNNERS = {"sh": "sh", "py": "python3", "js": "node", "rb": "ruby", "php": "php", "pl": "perl"}
 _SIZE_PREFIXES = "kmgt"
 
 
 class Section(BaseModel):
-    """Base of every mapping that a person writes: keys it does not know are faults."""
+    """Base of every mapping in the cluster file. Unknown keys are errors."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 class WordError(ValueError):
-    """A word that cannot be what it is meant to be; ``hint`` says what to write instead."""
+    """An invalid value in the cluster file. ``hint`` says what to write instead."""
 
     def __init__(self, message: str, hint: str = "") -> None:
         self.hint = hint
@@ -43,38 +43,38 @@ class WordError(ValueError):
 
 
 def shown(text: str) -> str:
-    """Return a text of the user in quotes, on one line and cut to 60 characters, without a URL's password."""
+    """Return user input for a message: quoted, on one line, cut to 60 characters, without a URL's password."""
     text = re.sub(r"(^|//)([^\s/:@]+):(?!//)\S+@", r"\1\2:…@", text)
     return repr(text if len(text) <= 60 else text[:57] + "...")
 
 
 def seconds(duration: str) -> int:
-    """Return a duration as it is written in seconds."""
+    """Convert a duration such as ``5min`` to seconds."""
     unit = duration.lstrip("0123456789")
     return int(duration.removesuffix(unit)) * {"s": 1, "min": 60, "h": 3600}[unit]
 
 
-def matching(pattern: str, words: str, hint: str = "") -> AfterValidator:
-    """Return the validator of texts that have the form of a pattern."""
+def matching(pattern: str, description: str, hint: str = "") -> AfterValidator:
+    """Return a validator that requires a full match of ``pattern``. ``description`` completes "must be …"."""
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, value):
-            raise WordError(f"must be {words}, not {shown(value)}", hint)
+            raise WordError(f"must be {description}, not {shown(value)}", hint)
         return value
 
     return AfterValidator(check)
 
 
 def address(value: Any) -> str:
-    """Return an IPv4 address that a server can have."""
+    """Validate an IPv4 address that a server can have."""
     text = value if isinstance(value, str) else ""
     try:
-        found = IPv4Address(text)
+        parsed = IPv4Address(text)
     except AddressValueError:
-        given = f", not {shown(text)}" if text else ""
-        raise WordError(f"must be an IPv4 address such as 10.0.0.11{given}", _address(value)) from None
-    if found.is_loopback or found.is_multicast or found.is_unspecified or found.is_reserved:
-        raise WordError(f"must be the address of a server; {found} is reserved")
+        suffix = f", not {shown(text)}" if text else ""
+        raise WordError(f"must be an IPv4 address such as 10.0.0.11{suffix}", _address(value)) from None
+    if parsed.is_loopback or parsed.is_multicast or parsed.is_unspecified or parsed.is_reserved:
+        raise WordError(f"must be the address of a server; {parsed} is reserved")
     return text
 
 
@@ -84,29 +84,29 @@ def _address(value: Any) -> str:
         return "leave it out" if value is False else ""
     if value.count(":") > 1:
         return "the cluster's own connections use IPv4"
-    numbers = re.fullmatch(r"\s*0*([0-9]+)\.0*([0-9]+)\.0*([0-9]+)\.0*([0-9]+)\s*([/:][0-9]+)?", value)
-    if numbers and all(int(each) < 256 for each in numbers.groups()[:4]):
-        return f"write {'.'.join(numbers.groups()[:4])}"
+    match = re.fullmatch(r"\s*0*([0-9]+)\.0*([0-9]+)\.0*([0-9]+)\.0*([0-9]+)\s*([/:][0-9]+)?", value)
+    if match and all(int(octet) < 256 for octet in match.groups()[:4]):
+        return f"write {'.'.join(match.groups()[:4])}"
     return ""
 
 
 def network(value: str) -> str:
-    """Return an address or a network as a network, written in one way: ``10.0.0.5/32``. Everybody is none."""
+    """Validate an address or network, and return it in CIDR form: ``10.0.0.5/32``. A /0 is rejected."""
     try:
-        # Behind a % stands an interface of one host.
-        found = ip_network("" if "%" in value else value, strict=False)
+        # A zone ID (%eth0) names an interface of one host only.
+        parsed = ip_network("" if "%" in value else value, strict=False)
     except ValueError:
         message = f"must be an address or a network such as 10.0.0.5 or 10.0.0.0/24, not {shown(value)}"
         raise WordError(message) from None
-    if not found.prefixlen:
-        raise WordError(f"must be narrower; {found} matches every address")
-    if "/" in value and ip_address(value.partition("/")[0]) != found.network_address:
-        raise WordError(f"must be a network, and {shown(value)} is an address in one", f"write {found}")
-    return str(found)
+    if not parsed.prefixlen:
+        raise WordError(f"must be narrower; {parsed} matches every address")
+    if "/" in value and ip_address(value.partition("/")[0]) != parsed.network_address:
+        raise WordError(f"must be a network, and {shown(value)} is an address in one", f"write {parsed}")
+    return str(parsed)
 
 
 def interface(value: str) -> str:
-    """Return the name of a network interface, as Linux allows and people use it."""
+    """Validate the name of a network interface: one that Linux allows and that is in common use."""
     if re.fullmatch(INTERFACE, value):
         return value
     name = re.split("[:@]", value)[0]
@@ -117,7 +117,7 @@ def interface(value: str) -> str:
 
 
 def package(value: str) -> str:
-    """Return the name of a Debian package. A sign at its end would tell apt to remove it."""
+    """Validate the name of a Debian package. A trailing minus sign would make apt remove it."""
     if re.fullmatch(PACKAGE, value):
         return value
     name = re.sub("[=:].*", "", value.strip().lower()).rstrip("-!,;")
@@ -131,14 +131,14 @@ def package(value: str) -> str:
 
 
 def domain(value: str) -> str:
-    """Return a DNS name that clients use, or ``_`` for any."""
+    """Validate a DNS name that clients use, or ``_`` for any name."""
     if value == "_" or re.fullmatch(DOMAIN, value):
         return value
     raise WordError(f"must be a DNS name such as shop.example.org, or _ for any, not {shown(value)}", _domain(value))
 
 
 def site(value: str) -> str:
-    """Return a DNS name or wildcard under which visitors find an application, in small letters."""
+    """Validate an application's DNS name or wildcard, and return it in lower case."""
     if re.fullmatch(rf"(?=.{{1,253}}$)(\*\.(?=.*\.))?{DOMAIN}", value):
         return value.lower()
     if value == "_":
@@ -165,7 +165,7 @@ def _domain(value: str) -> str:
 
 
 def url_path(value: str) -> str:
-    """Return the path of a URL."""
+    """Validate the path of a URL."""
     if re.fullmatch(URL_PATH, value):
         return value
     path = "/" + re.sub("^([a-z]+://[^/]*|[^/]*:[0-9]+)", "", value).lstrip("/")
@@ -174,43 +174,47 @@ def url_path(value: str) -> str:
 
 
 def command(value: str) -> str:
-    """Return a command as one line: a program and its words, which no shell will see; "" for none."""
+    """Validate a one-line command: a program and its arguments, run without a shell; "" for none."""
     line = value.strip()
     if not line:
         return ""
     try:
-        words = shlex.split(line)
+        argv = shlex.split(line)
     except ValueError as error:
         raise WordError(f"cannot be split into words: {str(error).lower()}", "quotes come in pairs") from None
     if "\n" in line:
         raise WordError("must be one line, as no shell runs it", "put the lines into a script: sh start.sh")
-    _program(words[0] if words else "", " …" if words[1:] else "")
+    _program(argv[0] if argv else "", " …" if argv[1:] else "")
     return line
 
 
-def _program(word: str, rest: str) -> None:
-    """Refuse a first word that systemd would not start, or not as the application's user.
+def _program(program: str, rest: str) -> None:
+    """Reject a program that systemd would not start, or would not start as the application's user.
 
-    ``rest`` stands for the arguments in hints: they may hold a password.
+    ``rest`` is a placeholder for the arguments in hints, because they may contain a password.
     """
     example = "for example: command: python3 -m shop"
-    if not re.search("[A-Za-z]", word) or word[0] == "#" or not (word.isascii() or word[0] == "/"):
+    if not re.search("[A-Za-z]", program) or program[0] == "#" or not (program.isascii() or program[0] == "/"):
         raise WordError("must begin with a program", example)
-    if word[0] in _PREFIXES:
-        hint = example if word.startswith("--") else f"write {word.lstrip(_PREFIXES)}{rest}"
-        raise WordError(f"must begin with a program, not with {word[0]!r}", hint)
-    if word.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", word):
-        raise WordError(f"must begin with a program; {shown(word)} is a directory", example)
-    if "=" in word:
+    if program[0] in _PREFIXES:
+        hint = example if program.startswith("--") else f"write {program.lstrip(_PREFIXES)}{rest}"
+        raise WordError(f"must begin with a program, not with {program[0]!r}", hint)
+    if program.endswith("/") or re.fullmatch("/[^/]*/(s?bin|local|local/s?bin)|/(s?bin|etc|opt|usr|var)", program):
+        raise WordError(f"must begin with a program; {shown(program)} is a directory", example)
+    if "=" in program:
         raise WordError("must begin with a program, not with an assignment", "variables belong in environment")
-    if word in _BUILTINS:
-        raise WordError(f"must begin with a program; {word!r} is a word of the shell", "write a script: sh start.sh")
-    if "/" in word and not word.startswith("/"):
-        raise WordError(f"must begin with a program's name or its whole path, not {shown(word)}", _runner(word, rest))
+    if program in _BUILTINS:
+        raise WordError(
+            f"must begin with a program; {program!r} is a word of the shell", "write a script: sh start.sh"
+        )
+    if "/" in program and not program.startswith("/"):
+        raise WordError(
+            f"must begin with a program's name or its whole path, not {shown(program)}", _runner(program, rest)
+        )
 
 
 def _runner(program: str, rest: str) -> str:
-    """Return how a program beside the application is started."""
+    """Return a hint on how to start a program that was given by a relative path."""
     if program.startswith("~"):
         return "the application has no home directory: write the whole path"
     bare = program.removeprefix("./")
@@ -219,61 +223,65 @@ def _runner(program: str, rest: str) -> str:
 
 
 def size(example: str, units: tuple[str, ...], none: str = "") -> Callable[[Any], str]:
-    """Return a checker of sizes: a whole number above 0 with one of the units; ``none`` stands for no size at all."""
+    """Return a validator of sizes: a positive integer with one of ``units``, or the special value ``none``."""
 
     def check(value: Any) -> str:
         text = str(value)
         if (none and text == none) or re.fullmatch(f"[1-9][0-9]{{0,5}}({'|'.join(units)})", text):
             return text
-        found = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
-        # The value itself is shown only when it is one that could be meant for a size.
-        given = f", not {shown(text)}" if found else ""
+        match = re.fullmatch(rf"([0-9]{{1,15}}(?:\.[0-9]+)?) *(?:([{_SIZE_PREFIXES}])(?:i?b?))?", text.lower())
+        # Echo the value only if it looks like a size.
+        suffix = f", not {shown(text)}" if match else ""
         # A long number without a unit probably counts bytes.
-        unit = found and (found[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
-        same = _same_size(float(found[1]), unit, units) if found and unit else ""
-        hint = f"write {same}" if same else f"give a whole number above 0 and one of the units {', '.join(units)}"
-        raise WordError(f"must be a size such as {example}{given}", hint)
+        unit = match and (match[2] or (example.lstrip("0123456789") if len(text) < 5 else ""))
+        equivalent = _same_size(float(match[1]), unit, units) if match and unit else ""
+        hint = (
+            f"write {equivalent}"
+            if equivalent
+            else f"give a whole number above 0 and one of the units {', '.join(units)}"
+        )
+        raise WordError(f"must be a size such as {example}{suffix}", hint)
 
     return check
 
 
 def _same_size(number: float, unit: str, units: tuple[str, ...]) -> str:
     """Return a size in the largest of the units that makes it a whole number; "" if none does."""
-    for each in reversed(units):
-        scaled = number * 1024.0 ** (_SIZE_PREFIXES.index(unit[0]) - _SIZE_PREFIXES.index(each[0]))
+    for candidate in reversed(units):
+        scaled = number * 1024.0 ** (_SIZE_PREFIXES.index(unit[0]) - _SIZE_PREFIXES.index(candidate[0]))
         if scaled.is_integer() and 0 < scaled < 10**6:
-            return f"{scaled:.0f}{each}"
+            return f"{scaled:.0f}{candidate}"
     return ""
 
 
 def short(value: str) -> str:
-    """Return a text that a program can be given: Linux starts none with a longer one."""
+    """Reject a text that is too long to pass to a program: Linux would refuse to start it."""
     if len(value.encode(errors="replace")) > TEXT_MAX_BYTES:
         raise WordError(f"must have at most {TEXT_MAX_BYTES} bytes", "put it into a file beside the application")
     return value
 
 
 def _below(value: str) -> str:
-    """Return a directory below another one, written in one way; ``.`` is that one itself, "" is none."""
-    parts = [each for each in value.split("/") if each not in ("", ".")]
+    """Normalise a relative path that stays inside its base directory; return "." for the base, "" if invalid."""
+    parts = [segment for segment in value.split("/") if segment not in ("", ".")]
     is_below = ".." not in parts and re.fullmatch("[A-Za-z0-9._-][A-Za-z0-9._/-]*", value)
     return ("/".join(parts) or ".") if is_below else ""
 
 
 def sub_folder(value: str) -> str:
-    """Return a directory below that of an application."""
-    if found := _below(value):
-        return found
-    inner = _below(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
-    hint = f"write {inner}" if inner else "give a relative path of letters, digits and . _ -, without .."
+    """Validate and normalise a subdirectory of an application's directory."""
+    if folder := _below(value):
+        return folder
+    relative = _below(re.sub("^/var/lib/app(-[^/]+)?/", "", value))
+    hint = f"write {relative}" if relative else "give a relative path of letters, digits and . _ -, without .."
     raise WordError(f"must be a directory below that of the application, such as uploads, not {shown(value)}", hint)
 
 
 def site_folder(value: str) -> str:
-    """Return the directory of a site: one below that of its application, or where a package has it."""
-    root = next((each for each in ("/usr/share/", "/var/lib/") if value.startswith(each)), "")
-    if found := _below(value.removeprefix(root)):
-        return root + found
+    """Validate a document root: a path inside the application's directory, or where a package installs it."""
+    root = next((prefix for prefix in ("/usr/share/", "/var/lib/") if value.startswith(prefix)), "")
+    if folder := _below(value.removeprefix(root)):
+        return root + folder
     hint = "name the folder with index.php: public or . in a source, /usr/share/NAME for a package"
     raise WordError(f"must be the site's document root, not {shown(value)}", hint)
 
@@ -285,12 +293,12 @@ def _port_exists(server: str) -> str:
 
 
 def as_text(value: Any) -> Any:
-    """Return true and false as the texts that programs expect; anything else as it is."""
+    """Convert a boolean to "true" or "false", as programs expect; return other values unchanged."""
     return str(value).lower() if isinstance(value, bool) else value
 
 
 def size_form(*units: str) -> WithJsonSchema:
-    """Return what editors know of a size."""
+    """Return the JSON Schema of a size, for editors."""
     return WithJsonSchema({"type": "string", "pattern": f"^(0|[1-9][0-9]{{0,5}}({'|'.join(units)}))$"})
 
 
@@ -325,7 +333,7 @@ Server = Annotated[
 ]
 SiteFolder = Annotated[str, AfterValidator(site_folder)]
 Command = Annotated[str, AfterValidator(short), AfterValidator(command)]
-# A whole line for a shell.
+# A complete shell command line.
 ShellCommand = Annotated[str, AfterValidator(short), Field(min_length=1)]
 Variable = Annotated[str, matching(VARIABLE, "letters, digits and '_', and begin with no digit")]
 Text = Annotated[

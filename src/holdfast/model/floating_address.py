@@ -1,4 +1,4 @@
-"""Where the floating address of a site may lie."""
+"""Validation of a site's floating address."""
 
 from ipaddress import IPv4Address, IPv4Network
 
@@ -11,7 +11,7 @@ _UNREACHABLE_HINT = (
 
 
 def vip_fault(site: Spec) -> tuple[str, str] | None:
-    """Return what is wrong with the floating address of a site, and a hint; None if nothing is."""
+    """Return an error message and a hint if the site's floating address is invalid; otherwise None."""
     vip = site.entry.vip
     if not _is_reachable(site):
         return f"vip {vip} lies outside the network {site.network}", _UNREACHABLE_HINT
@@ -23,13 +23,13 @@ def vip_fault(site: Spec) -> tuple[str, str] | None:
 
 
 def _is_reachable(site: Spec) -> bool:
-    """Return whether the file shows how visitors get to the floating address, if there is one.
+    """Return whether the cluster file shows a route from visitors to the floating address, if there is one.
 
-    The size of a public block is not in the file. One of more than 256 addresses may need its interface named.
+    The file does not give the size of a public block, so /24 is assumed. A larger one may need an explicit interface.
     """
     entry = site.entry
     if not entry.vip or entry.moved_by_provider or entry.interface or IPv4Address(entry.vip) in site.network:
         return True
     block = IPv4Network(f"{entry.vip}/24", strict=False)
-    public = [site.host(name).public for name in site.hosts_of("edge")]
-    return all(each and IPv4Address(each) in block for each in public)
+    public_addresses = [site.host(name).public for name in site.hosts_of("edge")]
+    return all(address and IPv4Address(address) in block for address in public_addresses)

@@ -1,7 +1,7 @@
-"""Folders that are the same on all hosts of an application: where they are, and who owns what in them.
+"""Folders that all hosts of an application share: their paths and their owners.
 
-By its option ``files`` an application names the folders whose files it keeps. They are in the layer of kind
-``files``, if there is one. Those that it marks as ``local`` are on each host's own disk.
+An application's option ``files`` lists the folders with its persistent files. They are stored in the layer of kind
+``files``, if there is one. Folders that are also listed in ``local`` stay on each host's own disk.
 """
 
 import re
@@ -10,10 +10,10 @@ from pydantic import Field
 
 from holdfast.model.spec import Layer, Options, SiteOptions, Spec
 
-# What is mounted lies in here. Nobody but root writes to this folder, so none of its names is ever a stranger's link.
+# The parent of all mount points. Only root can write to it, so no entry can be an untrusted symlink.
 ROOT = "/srv/files"
-# The system users of applications have the same number on every host, for that is all a shared folder knows of an
-# owner. Debian's tools give system users numbers from both ends of 100 to 999.
+# An application's user has the same UID on every host, because a shared folder stores numeric owners only.
+# Debian's tools allocate system UIDs from both ends of 100 to 999.
 FIRST_NUMBER, NUMBERS = 400, 400
 _SYSTEM_PATH = re.compile(
     r"/(boot|dev|etc|proc|sys|(usr/)?s?bin|var/(backups|log|spool))(/.*)?"
@@ -31,33 +31,42 @@ class SharedFolderOptions(Options):
     )
 
 
-def mounted(folder: str) -> str:
-    """Return where a layer of kind files is mounted."""
-    return f"{ROOT}/{folder}"
+def mounted(layer_name: str) -> str:
+    """Return the mount point of a layer of kind files."""
+    return f"{ROOT}/{layer_name}"
 
 
-def shared(spec: Spec, site: Layer) -> dict[str, str]:
-    """Return the shared folders that an application names, as it writes them, and where its own part of each is."""
-    named = site.options.shared_files(spec) if isinstance(site.options, SiteOptions) else {}
-    # The folder that is called like the layer has the plain name; no name of a layer or folder has a plus sign.
-    plain = next((each for each, layer in named.items() if each.rpartition("/")[2] == layer), "")
+def shared(spec: Spec, application: Layer) -> dict[str, str]:
+    """Map each shared folder of an application, as written in its options, to its path under the mount point."""
+    layers_by_folder = application.options.shared_files(spec) if isinstance(application.options, SiteOptions) else {}
+    # The folder that is named like the layer gets no suffix. Layer and folder names cannot contain a plus sign.
+    unsuffixed = next(
+        (folder for folder, layer in layers_by_folder.items() if folder.rpartition("/")[2] == layer), ""
+    )
     return {
-        each: f"{mounted(layer)}/{site.name}" + ("" if each == plain else f"+{each.replace('/', '+')}")
-        for each, layer in named.items()
+        folder: f"{mounted(layer)}/{application.name}"
+        + ("" if folder == unsuffixed else f"+{folder.replace('/', '+')}")
+        for folder, layer in layers_by_folder.items()
     }
 
 
-def users(spec: Spec, folder: Layer) -> tuple[Layer, ...]:
+def users(spec: Spec, files_layer: Layer) -> tuple[Layer, ...]:
     """Return the applications that have folders in a layer of kind files, sorted by name."""
-    sites = (site for site in spec.layers.values() if isinstance(site.options, SiteOptions))
-    return tuple(site for site in sites if folder.name in SiteOptions.of(site).shared_files(spec).values())
+    applications = (
+        application for application in spec.layers.values() if isinstance(application.options, SiteOptions)
+    )
+    return tuple(
+        application
+        for application in applications
+        if files_layer.name in SiteOptions.of(application).shared_files(spec).values()
+    )
 
 
-def owner(site: Layer) -> int:
-    """Return the number of an application's system user. No other layer that comes or goes changes it."""
-    return FIRST_NUMBER + site.number_below(NUMBERS)
+def owner(application: Layer) -> int:
+    """Return the UID of an application's system user. Adding or removing other layers does not change it."""
+    return FIRST_NUMBER + application.number_below(NUMBERS)
 
 
 def is_system_path(path: str) -> bool:
-    """Tell whether an absolute path is part of an operating system, a whole home folder, or a user's keys."""
+    """Return whether an absolute path is part of an operating system, a whole home folder, or a user's keys."""
     return bool(_SYSTEM_PATH.fullmatch(path))

@@ -8,7 +8,7 @@ from holdfast.model.note import Note
 
 
 class Feature(Enum):
-    """What some database engines can do and others cannot."""
+    """A capability that only some database engines have."""
 
     DURABILITY_MODES = "`promises.durability` chooses what a commit waits for"
     ISOLATION = "an application that is taken over reaches no database of another one"
@@ -24,12 +24,12 @@ class Feature(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Guarantees:
-    """What one layer gets from its engine, with the options that it has.
+    """The guarantees that one layer gets from its engine and options.
 
-    - ``engine``: its name, for people. ``copies``: the hosts that keep the data.
-    - ``failover_s``: the longest outage of writes when the leader's host dies. ``sooner``: how to shorten it, if so.
-    - ``notes``: how it replicates, and at what risk, when it has replicas.
-    - ``lacks``: for each feature that it does not have, whole sentences that say what happens instead.
+    - ``engine``: the engine's display name. ``copies``: the hosts that store the data.
+    - ``failover_s``: the longest write outage when the leader's host dies. ``sooner``: advice to shorten it, if any.
+    - ``notes``: how the engine replicates, and at what risk, if the layer has replicas.
+    - ``lacks``: for each missing feature, whole sentences that say what happens instead.
     """
 
     engine: str
@@ -40,5 +40,5 @@ class Guarantees:
     sooner: str = ""
 
     def limits(self, *features: Feature) -> tuple[str, ...]:
-        """Return what happens instead of those of some features that it lacks."""
-        return tuple(self.lacks[each] for each in features if each in self.lacks)
+        """Return the ``lacks`` text for each of ``features`` that is missing."""
+        return tuple(self.lacks[feature] for feature in features if feature in self.lacks)

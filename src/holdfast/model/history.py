@@ -1,20 +1,20 @@
-"""History: backups, log lines and samples that a host has gathered, and how another host gets them."""
+"""History: the backups, log lines and samples that a host has collected, and their transfer to another host."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What a member keeps in a ``folder`` of a ``user``. Names are glob patterns within that folder.
+    """A member's history, stored in ``folder`` and owned by ``user``. File names are glob patterns in that folder.
 
-    A new member is seeded before it starts, while the old one is in use. It catches up when all write to it.
+    A new member is seeded before it starts, while the old one is in use. It catches up once all writers use it.
 
-    - ``files``: what is seeded. A file comes after those that it refers to.
-    - ``immutable``: those that never change once they have their name. Catching up adds the ones that are missing.
-    - ``keys``: files that say how all beside and below them is encrypted. Nothing is added where they differ.
-    - ``lock``: the path whose flock(2) keeps the member's own upkeep away.
-    - ``backfill``: a command for the old host that sends what is not in files. It may be repeated.
-    - ``unit``: a server that keeps the files open. It may still run on a host that has just handed them over.
+    - ``files``: the files to seed. A file comes after those that it refers to.
+    - ``immutable``: files that never change once they have their final name. Catching up copies the missing ones.
+    - ``keys``: files that define the encryption of their directory tree. Nothing is copied where they differ.
+    - ``lock``: the path to flock(2) in order to block the member's own maintenance.
+    - ``backfill``: an idempotent command for the old host that sends the data which is not in files.
+    - ``unit``: a service that keeps the files open. It may still run on a host that has just handed them over.
     """
 
     folder: str
@@ -29,7 +29,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """The history of a component, and of all others of its layer, goes from one host to another."""
+    """A move of history from one host to another, for a component and all other components of its layer."""
 
     component: str
     source: str

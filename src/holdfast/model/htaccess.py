@@ -1,22 +1,22 @@
-"""Reading `.htaccess` files: for `holdfast check`, and on servers. It needs the standard library only."""
+"""Parse `.htaccess` files, for `holdfast check` and on servers. Uses the standard library only."""
 
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 HTTPS = re.compile(r"(?i)%\{HTTPS\}")
-# The cluster's business: sessions are in the cache, errors in the journal, and the unit confines the site.
+# The cluster controls these: sessions are in the cache, errors in the journal, and the unit confines the site.
 OURS = ("error_log", "open_basedir", "session.save_handler", "session.save_path")
-# A line that sets one of them, here or in a `.user.ini`. There PHP obeys it, and cPanel writes its own paths there.
+# A line that sets one of them, here or in a `.user.ini`. PHP obeys that file, and cPanel writes its own paths to it.
 SETS_OURS = re.compile(rf"(?m)^[ \t]*(?:php_value[ \t]+)?({'|'.join(map(re.escape, OURS))})[ \t=].*\n?")
 _SETTING = re.compile(r"""(?i)php_(value|flag)\s+([\w.]+)\s+(?:"([^"]*)"|'([^']*)'|(\S+))""")
-# Sections that hold wherever PHP runs. What was written for PHP 5 has been dead for years.
+# Sections that apply wherever PHP runs. Sections for PHP 4 and 5 have had no effect for years.
 _WITH_PHP = re.compile(r"(?i)<IfModule\s+(?!!|\S*php[45])")
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A directive, the number of its first line, and the sections that it stands in."""
+    """A directive, the number of its first line, and its enclosing sections (``inside``)."""
 
     number: int
     text: str
@@ -25,7 +25,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A `php_value` or `php_flag`. ``partial``: it is only for some requests (`<Files>`), which PHP cannot do."""
+    """A `php_value` or `php_flag`. ``partial``: it is limited to some requests (`<Files>`), which PHP cannot do."""
 
     number: int
     name: str
@@ -34,32 +34,32 @@ class Setting:
 
 
 def lines(text: str) -> Iterator[Line]:
-    """Yield the lines of a file but its comments; one that ends with a backslash goes on."""
-    inside: list[str] = []
-    whole, first = "", 1
+    """Yield the directives of a file, skipping comments and joining lines that end with a backslash."""
+    sections: list[str] = []
+    directive, first_number = "", 1
     for number, line in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
-        whole += line.rstrip("\r")
-        if whole.endswith("\\"):
-            whole = whole[:-1]
+        directive += line.rstrip("\r")
+        if directive.endswith("\\"):
+            directive = directive[:-1]
             continue
-        whole = whole.strip()
-        if whole and not whole.startswith("#"):
-            if whole.startswith("<") and not whole.startswith("</"):
-                inside.append(whole)
-            yield Line(first, whole, tuple(inside))
-            if whole.startswith("</"):
-                del inside[-1:]
-        whole, first = "", number + 1
+        directive = directive.strip()
+        if directive and not directive.startswith("#"):
+            if directive.startswith("<") and not directive.startswith("</"):
+                sections.append(directive)
+            yield Line(first_number, directive, tuple(sections))
+            if directive.startswith("</"):
+                del sections[-1:]
+        directive, first_number = "", number + 1
 
 
 def settings(text: str) -> Iterator[Setting]:
-    """Yield what a file tells PHP."""
+    """Yield the PHP settings in a file."""
     for line in lines(text):
-        modules = [each for each in line.inside if each.lower().startswith("<ifmodule")]
-        if (found := _SETTING.match(line.text)) and all(map(_WITH_PHP.match, modules)):
-            value = found[3] or found[4] or found[5] or ""
-            if found[1].lower() == "flag":
+        modules = [section for section in line.inside if section.lower().startswith("<ifmodule")]
+        if (match := _SETTING.match(line.text)) and all(map(_WITH_PHP.match, modules)):
+            value = match[3] or match[4] or match[5] or ""
+            if match[1].lower() == "flag":
                 value = "1" if value.lower() in ("on", "1") else "0"
             yield Setting(
-                line.number, found[2], "" if value.lower() == "none" else value, len(modules) < len(line.inside)
+                line.number, match[2], "" if value.lower() == "none" else value, len(modules) < len(line.inside)
             )

@@ -1,4 +1,4 @@
-"""What the user's key files must hold. A fault is a warning: an error would also block `status` or `restore`."""
+"""Formats of the user's key files. A mismatch is a warning, because an error would block `status` or `restore`."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -12,7 +12,7 @@ from holdfast.model.spec import Finding, Layer
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """What a file must hold: in words, as a test of its text, and how to get such a file."""
+    """A required file format: its description (``what``), a test of the text (``fits``), and a remedy."""
 
     what: str
     fits: Callable[[str], object]
@@ -44,14 +44,14 @@ KNOWN_HOSTS = Form("host keys", re.compile(r"\S +(ssh|ecdsa)-\S+ AAAA").search, 
 
 
 def malformed(layer: Layer, texts: Mapping[str, str], forms: Mapping[str, Form]) -> tuple[Finding, ...]:
-    """Return a finding for each file that lacks its form; texts and forms go by option. No text is repeated."""
-    found = ((option, form, texts[option].strip()) for option, form in forms.items() if option in texts)
+    """Return a finding for each malformed file, without quoting it. Both mappings are keyed by option."""
+    key_files = ((option, form, texts[option].strip()) for option, form in forms.items() if option in texts)
     return tuple(
         Finding(
             f"this file must hold {form.what}, but " + ("holds something else" if text else "is empty"),
             f"layers.{layer.name}.{option}",
             form.remedy,
         )
-        for option, form, text in found
+        for option, form, text in key_files
         if not form.fits(text)
     )

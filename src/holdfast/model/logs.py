@@ -1,11 +1,11 @@
-"""Log lines: what is asked for, what a line tells, and how a server that keeps them is asked."""
+"""Log search: queries, log lines, and the interface to a server that stores them."""
 
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-# syslog's levels, the worst first; a line has the number.
+# syslog's levels, most severe first. A line's level is an index into this tuple.
 LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")
 # Matches a URL path that may hold a login token, as a password reset link does. Only group 1 may be logged.
 SENSITIVE_PATH = (
@@ -22,10 +22,10 @@ SENSITIVE_PATH = (
 
 @dataclass(frozen=True, slots=True)
 class LogQuery:
-    """Which lines are wanted: the newest ``most`` of those that meet all conditions; an empty one is met by all.
+    """A query for the newest ``most`` lines that meet all conditions. An empty condition matches every line.
 
-    ``words``: each must be in the line. ``units``: systemd units, one of which wrote it. ``level``: the number of the
-    mildest that is wanted. ``since`` and ``until``: moments with a time zone.
+    ``words``: the line must contain all of them. ``units``: one of these systemd units wrote it. ``level``: the least
+    severe level to include. ``since`` and ``until``: timezone-aware times.
     """
 
     words: tuple[str, ...] = ()
@@ -48,14 +48,14 @@ class LogLine:
     text: str
 
     def as_json(self) -> dict[str, Any]:
-        """Return it as stable JSON data, its moment in UTC."""
+        """Return the line as stable JSON data, with its time in UTC."""
         at = self.at.astimezone(UTC).isoformat(timespec="microseconds")
         return asdict(self) | {"at": at, "level": LEVELS[self.level]}
 
 
 @dataclass(frozen=True, slots=True)
 class LogSearch:
-    """How a host that keeps log lines is asked. ``read`` raises ValueError for an answer that is none."""
+    """How to query a log store: ``search`` builds the command; ``read`` parses its output or raises ValueError."""
 
     search: Callable[[LogQuery], tuple[str, ...]]
     read: Callable[[str], tuple[LogLine, ...]]

@@ -1,4 +1,4 @@
-"""Outgoing mail: the user's mail service, and the relay that each host of an application has."""
+"""Outgoing mail: the user's mail service, and the relay on each host of an application."""
 
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Literal
@@ -56,9 +56,9 @@ class MailService(Section):
 
     @property
     def secrets(self) -> dict[str, Secret]:
-        """The user's files, by their options."""
-        named = {"password": self.password, "ca": self.ca}
-        return {option: Secret(f"mail-service/{option}", file=path) for option, path in named.items() if path}
+        """The secrets that come from the user's files, keyed by option."""
+        paths = {"password": self.password, "ca": self.ca}
+        return {option: Secret(f"mail-service/{option}", file=path) for option, path in paths.items() if path}
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class MailTerms(Terms):
     """SMTP without a login, and ``sendmail``, for applications on the same host. Root runs `mailing.PROGRAM` there:
 
     ``PROGRAM list`` prints a `QueuedMail` as JSON on each line; ``PROGRAM show|retry|drop`` read IDs from standard
-    input; ``PROGRAM test ADDRESS`` fails unless the service takes a mail.
+    input; ``PROGRAM test ADDRESS`` fails unless the service accepts a test mail.
     """
 
     kind: ClassVar[str] = "mail"

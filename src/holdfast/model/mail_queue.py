@@ -1,16 +1,16 @@
-"""Mail that has not left its host: what the relay tells of it, and how much of it is kept."""
+"""The mail queue of a host: its entries as the relay reports them, and its limits."""
 
 from dataclasses import dataclass
 from enum import StrEnum
 
 # For each application on each host.
 MAX_MAILS, MAX_MIB, KEPT_DAYS = 5000, 500, 14
-# In the place of an application, for what root sends. No layer has capital letters.
+# The application name for mail that root sends. Layer names have no capital letters, so it cannot collide.
 HOST_ITSELF = "ROOT"
 
 
 class MailState(StrEnum):
-    """Why a mail is still there. Only one that is waiting leaves by itself."""
+    """Why a mail is still queued. Only a waiting mail is sent automatically."""
 
     WAITING = "waiting"
     REFUSED = "refused"
@@ -20,7 +20,7 @@ class MailState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class QueuedMail:
-    """One mail. ``accepted_s``: when, in seconds since 1970. ``reason``: why the last attempt failed."""
+    """One queued mail. ``accepted_s``: when it was accepted (Unix time). ``reason``: why the last attempt failed."""
 
     id: str
     application: str

@@ -1,17 +1,17 @@
-"""Which applications have mail, and which ways around the relay are closed to them."""
+"""Which applications can send mail, and which ports are blocked so that they cannot bypass the relay."""
 
 from holdfast.model.mail import IMPLICIT_TLS_PORT, SMTP_PORT, SUBMISSION_PORT
 from holdfast.model.programs import LIBRARY
 from holdfast.model.spec import Layer, SiteOptions, Spec
 
-# What steers the relay of a host; `MailTerms` has its commands.
+# Controls the relay of a host; `MailTerms` lists its commands.
 PROGRAM = f"{LIBRARY}/mail"
-# Where mail services listen for those whose provider blocks the usual ports.
+# Ports that mail services offer to customers whose provider blocks the usual ones.
 _OTHER_PORTS = (2465, 2525, 2587)
 
 
 def mail_of(spec: Spec, layer: Layer) -> str:
-    """Return what the relay does with the mail of a layer: send or catch; "" when it takes none."""
+    """Return how the relay handles a layer's mail: "send" or "catch"; "" if it accepts no mail from the layer."""
     if not isinstance(layer.options, SiteOptions):
         return ""
     return layer.options.mail if spec.mail or layer.options.mail == "catch" else ""
@@ -20,19 +20,21 @@ def mail_of(spec: Spec, layer: Layer) -> str:
 def sender_domains(spec: Spec, layer: Layer) -> tuple[str, ...]:
     """Return the domains that an application may use in From.
 
-    Unless it names them, these are the mail service's domains that it serves; all of them if no other one sends mail.
+    The default is the mail service's domains that it serves, or all of them if no other application sends mail.
     """
     options = SiteOptions.of(layer)
     if options.mail_domains or not spec.mail:
         return options.mail_domains
-    is_alone = all(mail_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name)
-    return tuple(domain for domain in spec.mail.domains if is_alone or {domain, f"www.{domain}"} & {*options.domains})
+    is_only_sender = all(mail_of(spec, other) != "send" for other in spec.layers.values() if other.name != layer.name)
+    return tuple(
+        domain for domain in spec.mail.domains if is_only_sender or {domain, f"www.{domain}"} & {*options.domains}
+    )
 
 
 def barred_ports(spec: Spec, layer: Layer) -> tuple[int, ...]:
     """Return the ports of other machines that an application may not connect to.
 
-    Spam would go straight to its victims' servers, and a copy of a site would use the account in its SMTP plugin.
+    Otherwise spam could go straight to its victims' servers, and a site's copy could use its SMTP plugin's account.
     """
-    every = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_OTHER_PORTS)
-    return {"send": (SMTP_PORT,), "catch": every}.get(mail_of(spec, layer), ())
+    smtp_ports = (SMTP_PORT, IMPLICIT_TLS_PORT, SUBMISSION_PORT, *_OTHER_PORTS)
+    return {"send": (SMTP_PORT,), "catch": smtp_ports}.get(mail_of(spec, layer), ())

@@ -1,4 +1,4 @@
-"""Member (``postgres@a``): one component on one host, the unit of speech of every report."""
+"""Member (``postgres@a``): one component on one host. All reports refer to members."""
 
 from dataclasses import dataclass
 
@@ -12,5 +12,5 @@ class Member:
 
     @property
     def name(self) -> str:
-        """The member in speech: ``postgres@a``."""
+        """The display name, such as ``postgres@a``."""
         return f"{self.component}@{self.host}"

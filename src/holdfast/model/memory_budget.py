@@ -10,7 +10,7 @@ from dataclasses import dataclass
 CLAIMS_FILE = "/usr/local/lib/holdfast/memory.json"
 # Prints the share of a layer in MiB; without an argument, all shares.
 PROGRAM = "/usr/local/lib/holdfast/memory"
-# If this file exists, the host has at most so many MiB. Lab machines see the memory of the whole computer.
+# If this file exists, it caps the host's memory in MiB. Lab machines see the memory of the whole computer.
 LIMIT_FILE = "/etc/holdfast-memory-mb"
 # For the system and the small services. What the budget leaves beyond that is for sessions and the page cache.
 SYSTEM_MB, BUDGET_PERCENT = 1024, 70
@@ -18,23 +18,23 @@ STEP_MB = 64
 
 
 class MemoryOptions:
-    """What the options of a layer say about memory; by default that it claims none."""
+    """The memory that a layer's options claim; none by default."""
 
     def memory_bytes(self, _host: str) -> int:
-        """Return the memory that these options set aside for data on one of the layer's hosts, at least."""
+        """Return the minimum memory that these options reserve for data on one of the layer's hosts."""
         return 0
 
     def memory_percent(self, _host: str) -> int:
-        """Return how much of a host's memory the layer wants; 0 if `memory_bytes` is all that it gets."""
+        """Return the share of a host's memory that the layer claims; 0 if it gets exactly `memory_bytes`."""
         return 0
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What one layer wants of a host's memory.
+    """One layer's claim on a host's memory.
 
-    ``percent``: of all memory; layers of one ``kind`` split it. With 0 the layer gets exactly ``least_mb``, which the
-    cluster file has set.
+    ``percent``: a share of the total memory, split among the layers of one ``kind``. With 0 the layer gets exactly
+    ``least_mb``, which the cluster file has set.
     """
 
     kind: str
@@ -50,9 +50,9 @@ def divide(total_mb: int, claims: Mapping[str, Claim]) -> dict[str, int]:
     """
     explicit_mb = sum(claim.least_mb for claim in claims.values() if not claim.percent)
     budget_mb = max(0, (total_mb - SYSTEM_MB) * BUDGET_PERCENT // 100 - explicit_mb)
-    rivals = Counter(claim.kind for claim in claims.values() if claim.percent)
+    claims_per_kind = Counter(claim.kind for claim in claims.values() if claim.percent)
     wanted_mb = {
-        name: total_mb * claim.percent // 100 // max(1, rivals[claim.kind]) for name, claim in claims.items()
+        name: total_mb * claim.percent // 100 // max(1, claims_per_kind[claim.kind]) for name, claim in claims.items()
     }
     factor = min(1.0, budget_mb / max(1, sum(wanted_mb.values())))
     return {

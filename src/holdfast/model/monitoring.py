@@ -1,4 +1,4 @@
-"""How engines offer their metrics, together with the alerts that these justify."""
+"""How engines expose their metrics, together with the alerts that are based on them."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ class Page(Section):
     )
 
 
-# Where the page is, on the floating address and on its hosts.
+# The console's port, on the floating address and on its hosts.
 PAGE_PORT = 8443
 
 
@@ -44,20 +44,20 @@ class MonitoringOptions(Options):
 
     @property
     def alerts_somebody(self) -> bool:
-        """Whether its alerts reach a person."""
+        """Whether alerts are delivered to a person."""
         return False
 
     @property
     def has_heartbeat(self) -> bool:
-        """Whether a service outside notices when the monitoring itself is down."""
+        """Whether an external service notices when the monitoring itself is down."""
         return False
 
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """A chart for people: its title, the unit of its values, and an expression in PromQL with a curve for each host.
+    """A chart: its title, the unit of its values, and a PromQL expression that gives one series per host.
 
-    ``$range`` stands in it for the time between two points.
+    In the expression, ``$range`` stands for the interval between two points.
     """
 
     title: str
@@ -67,9 +67,9 @@ class Chart:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """Something that can run out. ``used``: an expression in PromQL, the share of it that is used, from 0 to 1.
+    """A resource that can run out. ``used``: a PromQL expression for the used fraction, from 0 to 1.
 
-    ``what``: its name for people; ``{host}`` and other labels stand for what was found.
+    ``what``: the display name, in which ``{host}`` and other placeholders are filled from the result's labels.
     """
 
     what: str
@@ -78,12 +78,11 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class MetricsTerms(Terms):
-    """Metrics that an engine exposes over TLS, to whoever has a certificate for them.
+    """Metrics that an engine exposes over TLS to clients with a metrics certificate.
 
-    ``to_all``: it wants none, and would refuse this one.
-    ``alerts``: those that they justify. ``records``: expressions that others may use, by a name that no engine has.
-    ``charts`` and ``limits``: what people see of them. ``job``: by which name they are known, when that is not the
-    member's.
+    ``to_all``: the engine requires no client certificate, and would reject that one.
+    ``alerts``: alerts on these metrics. ``records``: expressions for others to use, under engine-neutral names.
+    ``charts`` and ``limits``: how the metrics are displayed. ``job``: the job name, if it is not the member's name.
     """
 
     kind: ClassVar[str] = "metrics"
@@ -97,20 +96,20 @@ class MetricsTerms(Terms):
 
 
 def page_url(spec: Spec, options: MonitoringOptions) -> str:
-    """Return where people find the page, "" when it is not public."""
+    """Return the URL of the console, or "" if it is not public."""
     address = spec.entry.vip or spec.hosts[0].address
     return f"https://{address}:{PAGE_PORT}/" if options.page.public else ""
 
 
 def runbook_url(spec: Spec, options: MonitoringOptions) -> str:
-    """Return the page that alerts link to, "" when there is none that a browser could reach."""
+    """Return the URL that alerts link to, or "" if no runbook is reachable by browser."""
     console = page_url(spec, options)
     return options.runbook_url or (console and f"{console}runbook")
 
 
 @dataclass(frozen=True, slots=True)
 class WebConsole:
-    """Where a host serves the page to those who come over SSH, and the name of each user's password."""
+    """The port on which a host serves the console over SSH, and the secret name of each user's password."""
 
     port: int
     passwords: Mapping[str, str]

@@ -1,4 +1,4 @@
-"""Note: what only an engine can say about its layer in the design document."""
+"""Note: engine-specific text about a layer, for the design document."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -17,7 +17,7 @@ class Topic(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A few whole sentences in plain text, true of this layer with its options."""
+    """A few whole sentences in plain text that describe a layer with its options."""
 
     topic: Topic
     text: str

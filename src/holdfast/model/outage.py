@@ -1,4 +1,4 @@
-"""What customers of an engine notice when some of its members fail at once."""
+"""The effect on customers when several members of an engine fail at once."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from math import inf, isinf
 
 
 class Impact(IntEnum):
-    """Which requests of an ordinary application an outage hits; the worst comes last.
+    """Which requests of an ordinary application an outage affects, from least to most severe.
 
     An ordinary application has one address for its database, the leader's. So its reads fail with its writes.
     """
@@ -22,9 +22,9 @@ class Impact(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """What has failed, as one engine sees it.
+    """A failure, from the point of view of one engine.
 
-    ``left``: the hosts of its members that still work. ``missing``: kinds that it needs and nobody offers any more.
+    ``left``: the hosts whose members still work. ``missing``: needed kinds that no member offers any more.
     """
 
     left: frozenset[str]
@@ -33,9 +33,9 @@ class Loss:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """How long at most nobody is served, in seconds (`LASTING`: until something that failed is back), and what then.
+    """An outage. ``seconds``: its maximum duration, or `LASTING` if it lasts until something that failed is back.
 
-    ``what``: what does not work meanwhile. ``lost``: what may be lost, "" for nothing.
+    ``what``: describes what is unavailable meanwhile. ``lost``: describes the data that may be lost, "" for none.
     """
 
     seconds: float = 0.0
@@ -45,7 +45,7 @@ class Outage:
 
     @property
     def lasts(self) -> bool:
-        """Whether it ends only when something that failed is back."""
+        """Whether the outage ends only when something that failed is back."""
         return isinf(self.seconds)
 
 
@@ -54,5 +54,5 @@ NONE = Outage(impact=Impact.NOBODY)
 
 
 def while_one_is_left(what: str, impact: Impact = Impact.EVERYBODY) -> Callable[[object, Loss], Outage]:
-    """Return the rule of an engine whose members each serve on their own; ``what`` does not work without any."""
+    """Return the outage rule of an engine that works while any member is left. ``what`` describes the outage."""
     return lambda _context, loss: NONE if loss.left else Outage(LASTING, what, impact=impact)

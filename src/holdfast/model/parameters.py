@@ -1,4 +1,4 @@
-"""Parameters of an engine as a person writes them: what is wrong with one, and what was probably meant."""
+"""Helpers to validate the engine parameters in a cluster file: errors, spelling hints and risky values."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -12,23 +12,23 @@ Scalar = bool | int | float | str
 
 @dataclass(frozen=True, slots=True)
 class Wrong:
-    """What is wrong with a parameter, and what to write instead; ``on_key``: its name is."""
+    """An error in a parameter, and what to write instead. ``on_key``: the name is wrong, not the value."""
 
     message: str
     hint: str = ""
     on_key: bool = False
 
 
-def meant(text: str, words: Iterable[str]) -> str:
-    """Return, as a hint, the word that was probably meant; "" when none is near."""
-    known = {word.lower(): word for word in words}
-    near = get_close_matches(text.lower(), known, n=1, cutoff=0.6)
-    return f"did you mean {known[near[0]]!r}?" if near else ""
+def meant(text: str, candidates: Iterable[str]) -> str:
+    """Return a "did you mean" hint with the closest candidate, or "" if none is close."""
+    by_lower_case = {word.lower(): word for word in candidates}
+    matches = get_close_matches(text.lower(), by_lower_case, n=1, cutoff=0.6)
+    return f"did you mean {by_lower_case[matches[0]]!r}?" if matches else ""
 
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """Values that an engine takes, and that do harm. ``names``: a pattern; ``applies``: asked with the value."""
+    """Valid but harmful values. ``names``: a pattern for parameter names. ``applies``: a predicate on the value."""
 
     names: str
     applies: Callable[[str], bool]
@@ -37,32 +37,32 @@ class Risk:
 
 
 def one_of(*values: str) -> Callable[[str], bool]:
-    """Return the test for these values."""
+    """Return a predicate that matches these values."""
     return lambda value: value in values
 
 
 def other_than(*values: str) -> Callable[[str], bool]:
-    """Return the test for all values but these."""
+    """Return a predicate that matches all values but these."""
     return lambda value: value not in values
 
 
 def below(limit: float) -> Callable[[str], bool]:
-    """Return the test for positive numbers under a limit; 0 and -1 switch a parameter off."""
+    """Return a predicate for positive numbers under a limit; 0 and -1 switch a parameter off."""
     return lambda value: 0 < float(value) < limit
 
 
 def above(limit: float) -> Callable[[str], bool]:
-    """Return the test for numbers over a limit."""
+    """Return a predicate for numbers over a limit."""
     return lambda value: float(value) > limit
 
 
-def outside(least: float, most: float) -> Callable[[str], bool]:
-    """Return the test for numbers that are not in a range."""
-    return lambda value: not least <= float(value) <= most
+def outside(minimum: float, maximum: float) -> Callable[[str], bool]:
+    """Return a predicate for numbers outside a range."""
+    return lambda value: not minimum <= float(value) <= maximum
 
 
 def risky(layer: Layer, values: Mapping[str, str], risks: tuple[Risk, ...]) -> Iterator[Finding]:
-    """Yield the harmful ones of valid parameters. ``values``: in lower case, numbers in the parameter's own unit."""
+    """Yield a finding for each harmful parameter. ``values``: valid, in lower case, in the parameter's own unit."""
     for name, value in values.items():
         for risk in risks:
             if re.fullmatch(risk.names, name) and risk.applies(value):

@@ -1,32 +1,32 @@
-"""Parts: the only things the runner knows how to look at and to act on."""
+"""Parts: the only things that the runner can inspect and change on a server."""
 
 import re
 from dataclasses import dataclass
 from enum import IntEnum
 
-# What the names of secrets begin with that operators have set.
+# The name prefix of secrets that operators have set.
 GIVEN = "given"
-# In the vault, before the name of a layer that its import has opened. A new host or operator finds it there, too.
+# The vault key prefix for layers that an import has opened. Being in the vault, it reaches new hosts and operators.
 IMPORTED = "vault/imported/"
-# What the names of public keys begin with.
+# The name prefix of public keys.
 PUBLIC = "public"
-# The picture of the design, which is drawn where the command line runs: a value that everybody may see.
+# The diagram of the design, rendered on the operator's computer. This value is not secret.
 PICTURE = "picture"
-# The runbook as a web page, which is made there too.
+# The runbook as a web page, also rendered on the operator's computer.
 RUNBOOK = "runbook"
-# What a machine was called before, and other names in its file of hosts: only itself knows them.
+# A machine's former name and the other names in its hosts file. Only the machine itself has this value.
 OWN_NAMES = "host/names"
-# The public key of the folder's lab as a line of authorized_keys; empty without a lab.
+# The public key of this folder's lab, as a line of authorized_keys; empty without a lab.
 LAB_KEY = "ssh/lab"
 # Changes when a server is replaced or secrets are rotated; empty before. Servers then distrust keys that they shared.
 GENERATION = "vault/generation"
-# The name of the mark that stands for the sign @ itself.
+# The name of the mark for a literal @.
 _SIGN = "="
 _REFERENCE = re.compile(rf"@@({_SIGN}|[a-z0-9][a-z0-9./_-]*)@@")
 
 
 class Effect(IntEnum):
-    """What a change does to what runs; a larger value interrupts more. TAKEOVER ends what is not ours."""
+    """A change's effect on running services; a larger value interrupts more. TAKEOVER stops a foreign service."""
 
     NONE = 0
     RELOAD = 1
@@ -44,9 +44,9 @@ class Effect(IntEnum):
 class Package:
     """A Debian package that must be installed (any version of the release).
 
-    ``unit`` is the unit that runs it, restarted in its turn after an update. ``masked``: services that come with it
-    are kept off, for it is there to be run by a unit of ours. ``physical_only``: virtual machines and containers
-    do without it.
+    ``unit``: the unit that runs it, which is restarted in its turn after an update. ``masked``: the package's own
+    services are masked, because one of Holdfast's units runs the program. ``physical_only``: it is not installed in
+    virtual machines and containers.
     """
 
     name: str
@@ -59,7 +59,7 @@ class Package:
 class User:
     """A system user (with a group of the same name) that must exist; ``groups`` are additional ones.
 
-    ``number``: the one that it gets when it is made, unless somebody has it already; 0: any.
+    ``number``: the UID to create it with, unless that is taken; 0 for any.
     """
 
     name: str
@@ -82,9 +82,9 @@ class Directory:
 class File:
     """A file with exactly this content.
 
-    ``content`` may name values that enter at the wire, written by `value`. ``unit`` is the unit that
-    `effect` (reload or restart) is done to when the content changes. ``early`` files are written before
-    packages are installed and before all other files. ``sensitive`` files are never shown in a diff.
+    ``content`` may contain marks (see `value`), which are filled in when the file is sent. When the content changes,
+    ``effect`` (reload or restart) is applied to ``unit``. ``early`` files are written before packages are installed
+    and before all other files. ``sensitive`` files are never shown in a diff.
     """
 
     path: str
@@ -105,10 +105,10 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """The content of a `Source` (``source`` is its name) unpacked into a directory that is made once, whole.
+    """The content of the `Source` named ``source``, unpacked once and atomically into a directory.
 
-    ``beside``: another one, whose directories are found in it, too, where it has none of that name.
-    One whose files are damaged is unpacked again; if a `Link` leads to it, that restarts ``unit``.
+    ``beside``: another archive, whose directories are linked into this one unless the name already exists.
+    An archive with damaged files is unpacked again; if a `Link` points to it, that restarts ``unit``.
     """
 
     path: str
@@ -120,7 +120,7 @@ class Archive:
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A symbolic link; a change of its target does `effect` to `unit`."""
+    """A symbolic link. When its target changes, ``effect`` is applied to ``unit``."""
 
     path: str
     target: str
@@ -130,11 +130,11 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """A systemd unit: enabled and running, or kept off for good (masked).
+    """A systemd unit: either enabled and running, or masked.
 
-    ``verify`` is a command that must succeed after files changed, and before a link changes or a unit restarts; if it
-    fails, the files go back to what they were. ``timeout_s``: so long its restart may take. ``loads_data``: its
-    start grows with the data, so only the time counts in which its processes do no work.
+    ``verify`` is a command that must succeed after files change, and before a link changes or a unit restarts; if it
+    fails, the files are rolled back. ``timeout_s``: the limit for a restart. ``loads_data``: the start time grows
+    with the data, so the limit counts only the time in which the unit's processes are idle.
     """
 
     name: str
@@ -146,16 +146,16 @@ class Unit:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A command that brings a state about; ``unless`` exits 0 when the state is there already.
+    """A command that establishes a state; ``unless`` exits 0 if the state already exists.
 
-    A step whose ``argv`` names a file of the design is planned along with a change of that file. One whose ``effect``
-    interrupts waits until the member's other changes are made, and runs only if its state is not there then.
+    If ``argv`` names a file of the design, a change of that file also plans the step. A step with an interrupting
+    ``effect`` runs after the member's other changes, and only if it is still needed then.
 
-    ``ahead``: it needs nothing but Debian's packages. It comes before the member's files and units, and the image of
-    a lab's machines has it done already.
+    ``ahead``: the step needs only Debian's packages. It runs before the member's files and units, and is already
+    applied in the image of a lab's machines.
 
-    What ``argv`` prints is told. It ends with 75 (EX_TEMPFAIL) when the member gets all of its data first: the step
-    is due again when it has them.
+    The output of ``argv`` is shown to the operator. Exit code 75 (EX_TEMPFAIL) means that the member must receive all
+    of its data first; the step is due again after that.
     """
 
     name: str
@@ -168,14 +168,14 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Once:
-    """A command that is run once for all members of a component, on one of them, before any of them changes.
+    """A command that runs once for all members of a component, on one of them, before any of them changes.
 
-    What interrupts nobody (archives, files that no unit reads) is on that host then. Its units go on, and it stays in
-    use. What ``argv`` prints is told while it runs; its last word is what people are shown. It goes on when
-    its operator is gone, and ends when its time is up.
+    Non-interrupting parts (archives, files that no unit reads) are already on that host. Its units keep running, and
+    it stays in use. The output of ``argv`` is forwarded while it runs; its last message is shown as the result. The
+    command continues if the operator disconnects, and is ended after ``timeout_s``.
 
-    ``unless`` exits 0 on a host that knows it is done. ``mark``: makes a host know that another one has done it.
-    ``reads``: paths of files that it needs although a unit reads them; their restart is owed until the member's turn.
+    ``unless`` exits 0 on a host where the run is recorded. ``mark`` records on a host that another host has run it.
+    ``reads``: paths of files that it needs although a unit reads them; that restart waits for the member's turn.
     """
 
     name: str
@@ -188,11 +188,11 @@ class Once:
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """A generated password, known to designs by name only; ``file`` takes it from the user's own file instead.
+    """A generated password, which a design refers to by name only. With ``file``, it comes from that user file.
 
-    ``given``: an operator has set it; it comes as systemd reads a value in an ``EnvironmentFile``.
-    ``kept``: why a rotation must leave a generated one as it is, and what an operator can do instead.
-    ``variables``: names, each with a text as in a `File`; that takes the place of ``@@NAME@@`` in the user's file.
+    ``given``: an operator has set the value; it is quoted for systemd's ``EnvironmentFile``.
+    ``kept``: the reason why a rotation must skip this generated secret, and what an operator can do instead.
+    ``variables``: pairs of a name and a text as in a `File`; the text replaces ``@@NAME@@`` in the user's file.
     """
 
     name: str
@@ -210,14 +210,14 @@ class Secret:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """A certificate of one of the cluster's own CAs, usable as server and client, kept good by the host that has it.
+    """A server and client certificate from one of the cluster's CAs, renewed by the host that holds it.
 
-    Gives the values ``NAME.crt`` (with the chain) and ``NAME.key``, which only that host knows; files that name them
-    follow when it renews them.
+    Provides the values ``NAME.crt`` (with the chain) and ``NAME.key``, which exist only on that host. Files that
+    refer to them are updated on renewal.
 
-    ``purpose``: what it opens, a kind of offer; "" for one that only shows who a server is. Each purpose has a CA of
-    its own, the value ``pki/ca/PURPOSE.crt``; that of all others is ``pki/ca.crt``.
-    ``browsers``: people see it, who need time to import a new CA.
+    ``purpose``: the kind of offer that it grants access to; "" if it only identifies a server. Each purpose has its
+    own CA, the value ``pki/ca/PURPOSE.crt``; the CA of all other certificates is ``pki/ca.crt``.
+    ``browsers``: it is shown to browsers, whose users need time to import a new CA.
     """
 
     name: str
@@ -234,18 +234,18 @@ class Certificate:
 
     @property
     def issuer(self) -> str:
-        """The name of what the host signs its next certificate by."""
+        """The name of the intermediate CA with which the host renews the certificate."""
         return f"{self.name}/issuer"
 
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """Keys that a host makes for itself. The private ones never leave it; the value ``name`` has the public ones.
+    """Keys that a host generates. The private keys never leave it; the value ``name`` holds the public keys.
 
-    ``make`` makes those that are missing; it may need packages and early files. ``show`` prints the public ones as
-    words. Until then the value is empty. ``name`` begins with `PUBLIC`.
+    ``make`` generates missing keys; it may need packages and early files. ``show`` prints the public keys, separated
+    by whitespace. The value is empty until the keys exist. ``name`` begins with `PUBLIC`.
 
-    ``make`` also gets the names of the hosts that an apply leaves out: those will not learn a new key.
+    ``make`` also receives the names of the hosts that an apply leaves out, because they will not get a new key.
     """
 
     name: str
@@ -262,27 +262,27 @@ def systemd_unit(name: str, text: str) -> File:
 
 
 def running_unit(name: str, text: str) -> tuple[File, Unit]:
-    """Return a unit of ours that runs, with its `systemd_unit`."""
+    """Return the `systemd_unit` file and the running `Unit` for one of Holdfast's own units."""
     return systemd_unit(name, text), Unit(name)
 
 
 def systemd_drop_in(unit: str, text: str) -> File:
-    """Return our settings for the unit of a package, which is restarted when they change."""
+    """Return a drop-in file for a package's unit, which is restarted when the file changes."""
     return File(f"/etc/systemd/system/{unit}.d/holdfast.conf", text, unit=unit, effect=Effect.RESTART)
 
 
 def given(layer: str, variable: str) -> Secret:
-    """Return the secret that holds the value which an operator has set for a variable of a layer."""
+    """Return the secret for an operator-set variable of a layer."""
     return Secret(f"{GIVEN}/{layer}/{variable.lower()}", given=True)
 
 
 def value(name: str) -> str:
-    """Return the mark that stands for a secret or certificate in a part until the wire puts its value in."""
+    """Return the mark for a secret or certificate. It is replaced by the value when the part is sent to a server."""
     return f"@@{name}@@"
 
 
 def literal(text: str) -> str:
-    """Return a text of the user as it must stand in a `File`: no part of it is ever taken for a mark."""
+    """Escape user text for a `File`, so that no part of it is taken for a mark."""
     return text.replace("@", value(_SIGN))
 
 
@@ -293,21 +293,25 @@ def values_in(text: str) -> frozenset[str]:
 
 def put_values(text: str, values: dict[str, str]) -> str:
     """Replace every mark by its value. Raises KeyError naming a value that is not known."""
-    known = {**values, _SIGN: "@"}
-    return _REFERENCE.sub(lambda found: known[found.group(1)], text)
+    replacements = {**values, _SIGN: "@"}
+    return _REFERENCE.sub(lambda match: replacements[match.group(1)], text)
 
 
 def put_variables(text: str, secret: Secret, values: dict[str, str]) -> str:
-    """Return the text of a user's file with the variables of its secret filled in; all else stays."""
-    known = {value(name): own for name, own in secret.variables}
-    return re.sub(r"@@\w+@@", lambda it: put_values(known[it[0]], values) if it[0] in known else it[0], text)
+    """Fill the variables of ``secret`` into the text of a user's file, leaving everything else unchanged."""
+    texts_by_mark = {value(name): variable_text for name, variable_text in secret.variables}
+    return re.sub(
+        r"@@\w+@@",
+        lambda match: put_values(texts_by_mark[match[0]], values) if match[0] in texts_by_mark else match[0],
+        text,
+    )
 
 
 def readable(text: str) -> str:
-    """Return the content of a `File` for people: what the user wrote as it was written, values as marks."""
+    """Return the content of a `File` for display: user text is unescaped, and values stay marks."""
     return text.replace(value(_SIGN), "@")
 
 
 def key_of(part: Part) -> str:
-    """Return what identifies a part on its host: ``file:/etc/hosts``, ``unit:nginx.service``."""
+    """Return the key that identifies a part on its host: ``file:/etc/hosts``, ``unit:nginx.service``."""
     return f"{type(part).__name__.lower()}:{getattr(part, 'path', None) or getattr(part, 'name', '')}"

@@ -1,4 +1,4 @@
-"""What a preflight asks a server, and what the server answers. Both sides import it: standard library only."""
+"""The requests and responses of a preflight. Servers import this module too, so it uses the standard library only."""
 
 from dataclasses import dataclass, field
 
@@ -8,7 +8,7 @@ TEMPORARY = ("/var/tmp", "/tmp")  # noqa: S108
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """A network interface with its IPv4 addresses, each with the length of its prefix: ``10.0.0.2/24``."""
+    """A network interface with its IPv4 addresses in CIDR form, such as ``10.0.0.2/24``."""
 
     name: str
     mtu: int
@@ -17,9 +17,9 @@ class Card:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """What tells a machine from others. ``instance`` differs even in clones. ``vault``: "" until it is set up.
+    """The values that identify a machine. ``instance`` differs even in clones. ``vault`` is "" before the setup.
 
-    ``fenced``: the TCP ports of others, as ``address:port``, that Holdfast itself keeps it from reaching.
+    ``fenced``: TCP ports of other hosts, as ``address:port``, that Holdfast itself blocks for this machine.
     """
 
     instance: str
@@ -33,8 +33,11 @@ class Identity:
     fenced: tuple[str, ...] = ()
 
     def card_of(self, address: str) -> Card | None:
-        """Return the interface that has an address."""
-        return next((card for card in self.cards for own in card.addresses if own.split("/")[0] == address), None)
+        """Return the interface that has ``address``, or None."""
+        return next(
+            (interface for interface in self.cards for cidr in interface.addresses if cidr.split("/")[0] == address),
+            None,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +57,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A port that a program has taken."""
+    """A port that a program listens on."""
 
     protocol: str
     port: int
@@ -64,12 +67,12 @@ class Listener:
 
 @dataclass(frozen=True, slots=True)
 class Packages:
-    """What apt and dpkg say.
+    """The state of apt and dpkg.
 
-    ``missing``: wanted and not installed. ``asked``: there was room to ask the sources. ``releases``: the code names
-    of Debian's own that answered.
-    ``source_errors``: of ``apt-get update``; ``update_fails``: they made it fail. ``install_error`` and ``removed``:
-    of a simulated installation. ``timed_out``: apt did not finish. ``unfinished``: what dpkg has left half done.
+    ``missing``: required packages that are not installed. ``asked``: there was enough free space to query the
+    sources. ``releases``: the code names of the official Debian sources that responded.
+    ``source_errors``: from ``apt-get update``; ``update_fails``: they were fatal. ``install_error`` and ``removed``:
+    results of a simulated installation. ``timed_out``: apt did not finish. ``unfinished``: dpkg's half-done work.
     """
 
     missing: tuple[str, ...] = ()
@@ -86,12 +89,12 @@ class Packages:
 
 @dataclass(frozen=True, slots=True)
 class Alterations:
-    """Where a server differs from Debian as it comes.
+    """The differences between a server and stock Debian.
 
-    ``overrides``: unit files and drop-ins. ``environment`` and ``limits``: what every service or command is given.
-    ``damaged``: files of packages. ``shadowing``: what is found in place of Debian's own. ``preloaded``: libraries
-    in every process. ``disowned``: folders for data that do not belong to their engine's user. ``pinned``:
-    addresses with a permanent ARP entry.
+    ``overrides``: unit files and drop-ins. ``environment`` and ``limits``: settings for every service or command.
+    ``damaged``: damaged package files. ``shadowing``: files that take precedence over Debian's. ``preloaded``:
+    libraries loaded into every process. ``disowned``: data folders that do not belong to their engine's user.
+    ``pinned``: addresses with a permanent ARP entry.
     """
 
     overrides: tuple[str, ...] = ()
@@ -106,11 +109,11 @@ class Alterations:
 
 @dataclass(frozen=True, slots=True)
 class Inspection:
-    """What a new server is asked.
+    """The request to examine a new server.
 
-    ``time_servers``: those of the cluster file. ``addresses``: whether a neighbour has them. ``names``: to resolve.
-    ``units`` and ``ports``: what the engines claim, by member. ``data``: the folders in which they will keep data.
-    ``public``: paths that the users of services need.
+    ``time_servers``: from the cluster file. ``addresses``: to check for use by a neighbour. ``names``: to resolve.
+    ``units`` and ``ports``: those that the engines claim, with the member. ``data``: the engines' data folders.
+    ``public``: paths that service users must be able to access.
     """
 
     packages: tuple[str, ...]
@@ -126,14 +129,14 @@ class Inspection:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What a new server says of itself.
+    """A new server's response to an `Inspection`.
 
     ``lacking``: capabilities that root does not have. ``mapped``: root is not the kernel's root.
-    ``time_servers``: whether each that was asked has answered. ``resolved``: the addresses of each name; None if no
-    name server answers. ``claimed``: the hardware addresses of neighbours that answer for an address.
-    ``in_the_way``: services that only ``--take-over`` stops, with their ports. ``filters``: others' nftables tables
-    that drop packets. ``flush_s``: None if nothing could be written. ``masked``: of the claimed units.
-    ``in_use``: folders for data that hold files already. ``modes``: of the public paths that exist.
+    ``time_servers``: whether each server responded. ``resolved``: the addresses of each name; None if no name server
+    responds. ``claimed``: for each address, the hardware addresses of the neighbours that answer for it.
+    ``in_the_way``: services that only ``--take-over`` stops, with their ports. ``filters``: foreign nftables tables
+    that drop packets. ``flush_s``: None if nothing could be written. ``masked``: claimed units that are masked.
+    ``in_use``: data folders that already contain files. ``modes``: the modes of the public paths that exist.
     """
 
     container: bool
@@ -175,7 +178,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Echo:
-    """What came back from a target: who answered, and which address it saw as the sender's. Or else an ``error``."""
+    """A target's reply: the ``host`` that responded and the ``source`` address that it saw, or else an ``error``."""
 
     host: str = ""
     source: str = ""
@@ -184,9 +187,9 @@ class Echo:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The way to another host. ``mtu``: as the sender believes. ``passes_bytes``: the largest packet that arrived.
+    """The route to another host. ``mtu``: according to the sender. ``passes_bytes``: the largest packet that arrived.
 
-    ``round_trip_s``: the shortest of ``sent`` tries, of which ``lost`` got no answer.
+    ``round_trip_s``: the fastest of ``sent`` attempts, of which ``lost`` got no reply.
     """
 
     host: str
@@ -199,7 +202,7 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What a host has found out about its ways to others."""
+    """The results of a host's connectivity tests to other hosts."""
 
     echoes: tuple[tuple[Target, Echo], ...]
     routes: tuple[Route, ...]

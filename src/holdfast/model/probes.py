@@ -1,4 +1,4 @@
-"""Probes and watches: a command, and a pure reader of what it answers."""
+"""Probes and watches: each is a command and a pure function that parses its output."""
 
 import json
 from collections.abc import Callable, Mapping
@@ -9,12 +9,12 @@ from typing import Any
 from holdfast.model.progress import Progress
 from holdfast.model.warnings import Code, Warnings, by_code
 
-# The remedy of a member that only a step of its design makes healthy: an apply does not wait for it, but acts.
+# The remedy for a member that only a step of its design can repair. An apply then acts instead of waiting for health.
 APPLY = "holdfast apply"
 
 
 class State(StrEnum):
-    """Health of a member, as far as it can be told."""
+    """The health of a member, as far as it is known."""
 
     OK = "ok"
     STARTING = "starting"
@@ -23,17 +23,17 @@ class State(StrEnum):
     UNKNOWN = "unknown"
 
 
-# In the order in which they matter.
+# From least to most severe.
 SEVERITY = (State.OK, State.STARTING, State.DEGRADED, State.UNKNOWN, State.DOWN)
-# Who decides something by a reading gives its probe so many times its limit. `holdfast status` only shows it.
+# Callers that act on a reading multiply the probe's timeout by this. `holdfast status` only displays readings.
 RETRY_TIMEOUT_FACTOR = 4
-# The limit of a probe that is one request to a service on its own host.
+# The timeout of a probe that makes one request to a service on the same host.
 REQUEST_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """What a command answered; ``exit_code`` is 124 when it ran out of time."""
+    """The result of a command. ``exit_code`` is 124 if it timed out."""
 
     exit_code: int
     stdout: str = ""
@@ -41,27 +41,27 @@ class Output:
 
     @property
     def timed_out(self) -> bool:
-        """Whether time ran out: ours and that of timeout(1), or curl's own."""
+        """Whether the command timed out: 124 comes from Holdfast or timeout(1), 28 from curl."""
         return self.exit_code in (124, 28)
 
     @property
     def silence(self) -> str:
-        """That a service does not answer, with the first line of what its client said."""
+        """A "does not answer" message, with the first line of the client's stderr."""
         return ": ".join(("does not answer", *self.stderr.strip().splitlines()[:1]))
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What an output means: health, role (leader, replica, holder, …; "" for none) and the reason in words.
+    """A probe's parsed result: the health, the role (leader, replica, holder, …; "" for none) and the reason.
 
-    ``warnings``: what will go wrong unless somebody acts. The member is still healthy, so no gate waits for them.
-    ``remedy``: what helps, where the reader can tell; a command only if it fixes exactly this.
-    ``lasting``: it is receiving a full copy of its data, which may take hours, and pause for minutes.
-    ``progress``: it is doing work that grows with the data. Gates wait while that advances, and also a full copy.
-    ``busy``: what it is in the middle of, and for how many seconds a restart waits for the end of that.
-    ``available``: False when this host has nothing to examine. Nobody waits for that, and nobody calls it healthy.
-    ``timed_out``: a probe got no answer in time, so a role, a fact or a job that is missing here may be there.
-    ``minor``: failed units that no customer depends on, if nothing else is wrong. They hold up no security update.
+    ``warnings``: problems that will arise unless somebody acts. The member is still healthy, so gates ignore them.
+    ``remedy``: advice, if the parser has any; a command only if it fixes exactly this problem.
+    ``lasting``: the member is receiving a full copy of its data, which may take hours and pause for minutes.
+    ``progress``: it is doing work that grows with the data. Gates wait while that work, or a full copy, advances.
+    ``busy``: its running activities, each with the seconds that a restart waits for the activity to end.
+    ``available``: False if this host has nothing to examine. The reading is then neither waited for nor healthy.
+    ``timed_out``: a probe timed out, so a role, a fact or a job may exist although it is missing here.
+    ``minor``: failed units that no customer depends on, if nothing else is wrong. They block no security update.
     """
 
     state: State
@@ -84,7 +84,7 @@ class Reading:
 
     @property
     def warning(self) -> str:
-        """All warnings as one text, to be shown. Decide by the codes in ``warnings``, never by this."""
+        """All warnings as one text, for display only. Base decisions on the codes in ``warnings``."""
         return "; ".join(self.warnings.values())
 
     @property
@@ -95,10 +95,10 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """One command, run as root on the member's host, and the reader of its output.
+    """A command that runs as root on the member's host, and the parser of its output (``read``).
 
-    ``units`` are the systemd units whose journal explains a bad reading. ``timeout_s`` is the only limit: a slow
-    host stretches it, which it could not do with one inside the command. The reader never sees a late answer.
+    ``units`` are the systemd units whose journal explains a bad reading. ``timeout_s`` must be the only timeout: it
+    is extended on a slow host, unlike a timeout inside the command. ``read`` is not called after a timeout.
     """
 
     name: str
@@ -110,7 +110,7 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """One answer of a watch: whether the member has the role at this moment; ``mark``: which one ("timeline 4")."""
+    """One sample of a watch. ``here``: the member has the role now. ``mark``: which tenure ("timeline 4")."""
 
     here: bool
     mark: str = ""
@@ -118,14 +118,14 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """A question asked several times a second during a drill, about a role that one member at most may have.
+    """A check, repeated several times a second during a drill, of a role that at most one member may hold.
 
-    - ``role``: the name of the role, the same for all members that could have it ("database leader").
-    - ``activity``: what the one that has it does ("leads the database").
-    - ``argv``: a command, run as root on the member's host for the whole drill. It answers every line of its
-      standard input by one line, and is started again when it ends: a process for every answer costs too much.
-    - ``question``: that line.
-    - ``read``: a pure reader of an answer; None for an answer from which nothing can be told.
+    - ``role``: the name of the role, the same for all members that could hold it ("database leader").
+    - ``activity``: what the holder does ("leads the database").
+    - ``argv``: a command that runs as root on the member's host for the whole drill, as a process per sample would
+      cost too much. It prints one line for each line on stdin, and is restarted if it exits.
+    - ``question``: the line to send.
+    - ``read``: a pure parser of one response; it returns None if the response is inconclusive.
     """
 
     role: str
@@ -135,26 +135,26 @@ class Watch:
     read: Callable[[str], Held | None]
 
 
-# Probes lie on the servers, as the version left them that was applied last.
+# The probe programs on the servers are those of the Holdfast version that applied last.
 _OLD_PROBE = "after an update of Holdfast, holdfast apply brings the servers up to date"
 
 
 def reading_of(probe: Probe, output: Output) -> Reading:
-    """Return what the answer of a probe means, and what helps; one that is late or cannot be read is unknown."""
+    """Parse a probe's output into a reading with a remedy. A timeout or unparsable output gives UNKNOWN."""
     if output.timed_out:
         return _timed_out(probe)
     try:
-        found = probe.read(output)
+        reading = probe.read(output)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError) as error:
-        why = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
-        return Reading(State.UNKNOWN, reason=why, remedy=_OLD_PROBE)
-    return _advised(found, probe.units)
+        reason = f"{probe.name}: unreadable answer ({type(error).__name__}: {error})"
+        return Reading(State.UNKNOWN, reason=reason, remedy=_OLD_PROBE)
+    return _advised(reading, probe.units)
 
 
 def _timed_out(probe: Probe) -> Reading:
-    """A busy host is late as well: silence proves nothing, and neither does half an answer."""
-    why = f"the probe '{probe.name}' timed out: the service hangs, or the host is too busy"
-    return Reading(State.UNKNOWN, reason=why, remedy=_journal(probe.units), timed_out=True)
+    """Return an UNKNOWN reading: a busy host times out too, so missing or partial output proves nothing."""
+    reason = f"the probe '{probe.name}' timed out: the service hangs, or the host is too busy"
+    return Reading(State.UNKNOWN, reason=reason, remedy=_journal(probe.units), timed_out=True)
 
 
 def _journal(units: tuple[str, ...]) -> str:
@@ -162,38 +162,38 @@ def _journal(units: tuple[str, ...]) -> str:
 
 
 def _advised(reading: Reading, units: tuple[str, ...]) -> Reading:
-    """Say what helps where the reader does not: an apply repairs what a plan shows, the journal tells the rest."""
+    """Add the default remedy to a degraded or down reading that has none: check the plan, then the journal."""
     if reading.remedy or reading.state not in (State.DEGRADED, State.DOWN):
         return reading
-    more = f"; if that shows nothing, {_journal(units)}" if units else ""
-    return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{more}")
+    journal_hint = f"; if that shows nothing, {_journal(units)}" if units else ""
+    return replace(reading, remedy=f"holdfast plan shows whether an apply would fix it{journal_hint}")
 
 
 def object_in(line: str | bytes) -> dict[str, Any]:
-    """Return the JSON object that a line of an answer holds; an empty one when it holds none."""
+    """Parse a line of output as a JSON object; return an empty dict if it is not one."""
     try:
-        found = json.loads(line)
+        parsed = json.loads(line)
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 def read_aside(output: Output, folder: str) -> Reading:
-    """Read what was put aside: it runs without that, and somebody should know."""
+    """Parse the listing of the quarantine ``folder``. The service runs without those files, so they only warn."""
     names = output.stdout.split()
     if output.exit_code:
         return Reading(State.UNKNOWN, reason=output.stderr.strip() or "no answer")
-    what = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) was moved to {folder}"
-    text = f"{what}, and the service runs without it. Delete that folder to clear this warning"
+    summary = f"damaged data ({', '.join(names[:3])}{', …' if names[3:] else ''}) was moved to {folder}"
+    text = f"{summary}, and the service runs without it. Delete that folder to clear this warning"
     return Reading(State.OK, warnings={Code.DATA_QUARANTINED: text} if names else {})
 
 
 def worst(readings: tuple[Reading, ...]) -> Reading:
-    """Return the reading that matters most of one member's probes; roles come from the first that has one."""
-    chosen = max(readings, key=lambda reading: SEVERITY.index(reading.state))
+    """Merge the readings of one member's probes into the most severe one. The first non-empty role is used."""
+    most_severe = max(readings, key=lambda reading: SEVERITY.index(reading.state))
     role = next((reading.role for reading in readings if reading.role), "")
     facts = {key: text for reading in readings for key, text in reading.facts.items()}
-    warnings = by_code(each for reading in readings for each in reading.warnings.items())
-    busy = {what: seconds for reading in readings for what, seconds in reading.busy.items()}
+    warnings = by_code(warning for reading in readings for warning in reading.warnings.items())
+    busy = {activity: seconds for reading in readings for activity, seconds in reading.busy.items()}
     timed_out = any(reading.timed_out for reading in readings)
-    return replace(chosen, role=role, facts=facts, warnings=warnings, busy=busy, timed_out=timed_out)
+    return replace(most_severe, role=role, facts=facts, warnings=warnings, busy=busy, timed_out=timed_out)

@@ -1,6 +1,6 @@
-"""Programs of ours for servers: Python packages that go there as they are, and how they are started.
+"""Holdfast's programs for servers: Python packages that are copied there verbatim, and their launchers.
 
-Members of one host may have the same package: each brings it, and there is one of it.
+Several members of a host may include the same package; it is installed once.
 """
 
 import json
@@ -35,15 +35,18 @@ def package(
     ``modules``: by default all. ``unit`` and ``effect``: as in a `File`.
     """
     folder = f"{LIBRARY}/{name}"
-    modules = modules or ("__init__", *(each.rpartition(".")[2] for each in submodules(f"{component}.service")))
-    files = (File(f"{folder}/{each}.py", program(component, each), unit=unit, effect=effect) for each in modules)
+    modules = modules or (
+        "__init__",
+        *(submodule.rpartition(".")[2] for submodule in submodules(f"{component}.service")),
+    )
+    files = (File(f"{folder}/{stem}.py", program(component, stem), unit=unit, effect=effect) for stem in modules)
     return (Directory(folder), *files)
 
 
 def launcher(name: str, start: str) -> File:
     """Return the command ``name`` that starts a package.
 
-    ``start``: the package with a space behind it, or with a dot when the first argument says which of its modules.
+    ``start``: the package name followed by a space, or by a dot if the first argument selects the module.
     """
     return File(f"{LIBRARY}/{name}", _LAUNCHER.format(library=LIBRARY, start=start), mode=0o755)
 
@@ -51,7 +54,7 @@ def launcher(name: str, start: str) -> File:
 def host_library() -> tuple[Part, ...]:
     """Return `host/`, and the few modules of `model/` that it imports, for the programs of all members of a host.
 
-    It is early, and each module follows those that it imports: a timer may start a program at any moment.
+    The files are early, and each module follows its imports, because a timer may start a program at any moment.
     """
     folders = (LIBRARY, f"{LIBRARY}/holdfast", f"{LIBRARY}/holdfast/host", f"{LIBRARY}/holdfast/model")
     return (*map(Directory, folders), *(replace(_shipped(name), early=True) for name in _library()))
@@ -62,7 +65,7 @@ def _library() -> tuple[str, ...]:
 
 
 def shared(*names: str) -> tuple[File, ...]:
-    """Return modules of Holdfast that a program imports, with their own imports, unless `host_library` has them."""
+    """Return the files of the named modules and of their imports, except those in `host_library`."""
     return tuple(map(_shipped, sorted({*_in_order(names)} - {*_library()})))
 
 
@@ -72,7 +75,7 @@ def _shipped(name: str) -> File:
 
 @cache
 def with_imports(name: str) -> tuple[str, ...]:
-    """Return a module and all modules of Holdfast that it imports, each after those that it needs."""
+    """Return the names of a module and of all Holdfast modules that it imports, in dependency order."""
     return (*_imported(module(name)), name)
 
 
@@ -81,24 +84,24 @@ def _imported(text: str) -> tuple[str, ...]:
     needed: list[str] = []
     for source, names in _IMPORT.findall(text):
         is_package = bool(submodules(source))
-        needed += [f"{source}.{each}" for each in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
+        needed += [f"{source}.{name}" for name in re.findall(r"(\w+)(?: as \w+)?", names)] if is_package else [source]
     return _in_order(needed)
 
 
 def _in_order(names: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(each for name in names for each in with_imports(name)))
+    return tuple(dict.fromkeys(dependency for name in names for dependency in with_imports(name)))
 
 
 def probing(neighbours: Iterable[Neighbour]) -> tuple[Part, ...]:
-    """Return the file `PROBES` for `host/probing.py`, and the modules that understand the answers."""
-    probes = [_as_data(each, probe) for each in neighbours for probe in each.probes]
-    readers = shared(*(each["module"] for each in probes))
-    lines = ",\n".join(json.dumps(each, ensure_ascii=False) for each in probes)
+    """Return the file `PROBES` for `host/probing.py`, and the modules that parse the probes' output."""
+    probes = [_as_data(neighbour, probe) for neighbour in neighbours for probe in neighbour.probes]
+    readers = shared(*(probe["module"] for probe in probes))
+    lines = ",\n".join(json.dumps(probe, ensure_ascii=False) for probe in probes)
     return (*readers, File(PROBES, literal(f"[\n{lines}\n]\n"), mode=0o600))
 
 
 def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
-    """Return a probe as data: its reader is a function of a module, with options."""
+    """Return a probe as JSON data. Its parser is stored as a module name, a function name and keyword options."""
     read, options = (probe.read.func, probe.read.keywords) if isinstance(probe.read, partial) else (probe.read, {})
     return {
         "member": neighbour.member.component,
@@ -114,9 +117,9 @@ def _as_data(neighbour: Neighbour, probe: Probe) -> dict[str, Any]:
 
 
 def digest(parts: Iterable[Part]) -> str:
-    """Return what changes with the text of any program among parts, or of a module of Holdfast that they import.
+    """Return a digest of the files among ``parts`` and of the Holdfast modules that they import.
 
-    A service has it in its settings when it shares its program: a file can restart one unit only.
+    A file can restart only one unit, so a service that shares its program includes this digest in its settings.
     """
     texts = [part.content for part in parts if isinstance(part, File)]
     texts += map(module, sorted({name for text in texts for name in _imported(text)}))

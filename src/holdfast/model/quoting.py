@@ -1,37 +1,37 @@
-"""How a text arrives unchanged, as one word: one function for each language that components write.
+"""Quoting that passes a text unchanged as a single word, for each language that components generate.
 
-JSON has `json.dumps`. What a text must be at all is said in `model/fields.py`.
+For JSON use `json.dumps`. Validation of the texts is in `model/fields.py`.
 """
 
 import shlex
 
-# Before a command of a unit that runs as root, outside the sandbox. With a bare "+" it would keep the service's HOME
-# and PATH, and so run what the service has put there.
+# Prefix for a unit's command that runs as root, outside the sandbox. With a bare "+" the command would keep the
+# service's HOME and PATH, and so run whatever the service has put there.
 AS_ROOT = "+/usr/bin/env -i PATH=/usr/sbin:/usr/bin"
 
 
 def sh(text: str) -> str:
-    """Return a text as one word of a shell script."""
+    """Quote a text as one word of a shell script."""
     return shlex.quote(text)
 
 
 def systemd_value(text: str) -> str:
-    """Return a text as systemd reads it behind ``NAME=`` in an ``EnvironmentFile``."""
-    # Inside double quotes a backslash is one unless it stands before one of these.
-    return '"' + "".join(f"\\{sign}" if sign in '\\"$`' else sign for sign in text) + '"'
+    """Quote a text as the value after ``NAME=`` in a systemd ``EnvironmentFile``."""
+    # Inside double quotes, a backslash is literal unless it precedes one of these characters.
+    return '"' + "".join(f"\\{char}" if char in '\\"$`' else char for char in text) + '"'
 
 
 def systemd_word(text: str) -> str:
-    """Return a text as one word of ``ExecStart=``: no specifier, no variable, no separator of commands."""
+    """Quote a text as one word of ``ExecStart=``, disabling specifiers, variables and command separators."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return '"' + escaped.replace("%", "%%").replace("$", "$$") + '"'
 
 
-def shell(script: str, *words: str) -> tuple[str, ...]:
-    """Return a command that runs a constant script with words as ``$1`` …; no word becomes part of the script."""
-    return ("sh", "-c", script, "drill", *words)
+def shell(script: str, *arguments: str) -> tuple[str, ...]:
+    """Return the argv of a constant shell script. ``arguments`` become ``$1`` …, never part of the script."""
+    return ("sh", "-c", script, "drill", *arguments)
 
 
-def python(script: str, *words: str) -> tuple[str, ...]:
-    """Return a command that runs a constant program with words as ``sys.argv[1:]``."""
-    return ("python3", "-I", "-c", script, *words)
+def python(script: str, *arguments: str) -> tuple[str, ...]:
+    """Return the argv of a constant Python script, with ``arguments`` as ``sys.argv[1:]``."""
+    return ("python3", "-I", "-c", script, *arguments)

@@ -5,25 +5,25 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 
-# Between the digest of a release's own files and that of what they depend on.
+# Separates the digest of a release's own files from the digest of its dependencies.
 _AND = "+"
-# What commands on a server put there is gone when the build ends, well or not; root only reads it.
+# Scratch space for commands on a server, removed when the build ends or fails. Only root can read it.
 MEANWHILE = "/run/holdfast-build"
 
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
-    """Commands that make a release, run by a shell in a clean Debian on one of the servers.
+    """The shell commands that build a release in a clean Debian system on one of the servers.
 
-    - ``home``: where releases live on servers. Programs that are installed know their own path.
-    - ``packages``: Debian packages that are there meanwhile.
-    - ``install``: they put what the application depends on into a directory of its own. They see ``inputs`` there,
-      texts by the names of their files, and nothing else: all releases with the same ones share the result.
-    - ``finish``: they run in the directory of the release, which keeps what they write. ``environment``: for these.
-    - ``secrets``: variables that operators have set and that all these commands may read; they see no others, for
-      what they install brings commands of its own.
-    - ``on_server``: the commands run as root on the server itself, as they make a clean system of their own.
-    - ``what``: what was found there, in words.
+    - ``home``: the directory of releases on servers. Installed programs have their own path built in.
+    - ``packages``: Debian packages that are installed for the build.
+    - ``install``: commands that install the dependencies into a separate directory. They see only ``inputs`` there
+      (file name → text), so all releases with the same inputs share the result.
+    - ``finish``: commands that run in the release directory and may add to it. ``environment``: their variables.
+    - ``secrets``: the operator-set variables that all these commands may read. Others are hidden, because installed
+      dependencies run commands of their own.
+    - ``on_server``: the commands run as root on the server itself, because they create their own clean system.
+    - ``what``: a description of what was detected in the directory.
     """
 
     home: str
@@ -38,37 +38,37 @@ class Recipe:
 
     @property
     def dependencies(self) -> str:
-        """The digest of what is installed; "" for nothing."""
+        """The digest of the installed dependencies; "" if there are none."""
         return _digest(self.packages, self.install, dict(self.inputs)) if self.install else ""
 
     def made(self, release: str) -> tuple[str, ...]:
-        """Return the digests of a release's contents that are not just files of the directory."""
-        own, needed = contents(release)
-        return (*((own,) if self.finish else ()), *((needed,) if needed else ()))
+        """Return the digests of those parts of a release that are built, not just copied from the directory."""
+        files_digest, dependencies_digest = contents(release)
+        return (*((files_digest,) if self.finish else ()), *((dependencies_digest,) if dependencies_digest else ()))
 
     def release(self, source: str) -> str:
-        """Return the name of the release that this makes from a directory, given by its digest."""
+        """Return the name of the release that this recipe builds from the directory with the digest ``source``."""
         return release_name(_digest(source, asdict(self)) if self.finish else source, self.dependencies)
 
 
-def release_name(own: str, dependencies: str) -> str:
-    """Return the name of a release from the digests of its own files and of what they depend on."""
-    return _AND.join(filter(None, (own, dependencies)))
+def release_name(files_digest: str, dependencies: str) -> str:
+    """Return the name of a release from the digests of its own files and of its dependencies."""
+    return _AND.join(filter(None, (files_digest, dependencies)))
 
 
 def contents(release: str) -> tuple[str, str]:
-    """Return the digests of a release's own files, and of what they depend on ("" for nothing)."""
-    own, _, dependencies = release.partition(_AND)
-    return own, dependencies
+    """Return the digests of a release's own files and of its dependencies ("" for none)."""
+    files_digest, _, dependencies = release.partition(_AND)
+    return files_digest, dependencies
 
 
 def places(home: str, release: str) -> tuple[str, str]:
-    """Return the directories of a release and of what it depends on ("" for nothing) on a server."""
-    own, needed = contents(release)
-    # The same files may depend on something else now: that is another release.
-    name = "-".join(each[:12] for each in (own, needed) if each)
-    return f"{home}/releases/{name}", f"{home}/dependencies/{needed[:12]}" if needed else ""
+    """Return the directories of a release and of its dependencies ("" for none) on a server."""
+    files_digest, dependencies_digest = contents(release)
+    # The same files with other dependencies are a different release.
+    name = "-".join(digest[:12] for digest in (files_digest, dependencies_digest) if digest)
+    return f"{home}/releases/{name}", f"{home}/dependencies/{dependencies_digest[:12]}" if dependencies_digest else ""
 
 
-def _digest(*things: object) -> str:
-    return sha256(json.dumps(things, sort_keys=True).encode()).hexdigest()
+def _digest(*values: object) -> str:
+    return sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()

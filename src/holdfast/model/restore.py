@@ -7,8 +7,8 @@ from datetime import datetime
 from holdfast.model.errors import KnownError
 from holdfast.model.probes import Output
 
-# Recovery targets other than a time: the newest there is, the state before the last restore, and the one before
-# something was dropped. In another site's backups, a time or the newest is written TARGET@FOLDER.
+# Recovery targets other than a time: the newest state, the state before the last restore, and the state before
+# something was dropped. For another site's backups, a time or "latest" is written TARGET@FOLDER.
 LATEST, UNDO, BEFORE_DROP = "latest", "undo", "before-drop"
 
 
@@ -18,11 +18,11 @@ class NoRecoveryTargetError(KnownError):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryTarget:
-    """The point to restore to. ``at``: None for the newest; ``what`` happened then, "" if nothing is known.
+    """The point to restore to. ``at``: None for the newest state. ``what``: the event at that time, "" if unknown.
 
-    ``begun``: when a restore to it was begun. ``note``: what the engine has to remember of it.
-    ``arguments``: how the engine's backup program is asked for it; none while a restore is being abandoned.
-    ``without_undo``: the restore goes on even if the present data cannot be kept.
+    ``begun``: when a restore to this target started. ``note``: the engine's own data about the target.
+    ``arguments``: select the target in the engine's backup program; empty while a restore is being abandoned.
+    ``without_undo``: the restore proceeds even if the current data cannot be kept.
     """
 
     at: datetime | None
@@ -35,10 +35,10 @@ class RecoveryTarget:
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """A command, run as root on an application's host, that tells for which releases its data were made ready.
+    """A command, run as root on an application's host, that lists the releases which its data was prepared for.
 
-    ``data``: the component that keeps them; the application's own when they are its files. ``read`` returns when, by
-    release, and None when that cannot be told.
+    ``data``: the component that stores the data; the application's own if the data is its files. ``read`` returns
+    the time of preparation by release, or None if that is unknown.
     """
 
     data: str
@@ -48,10 +48,10 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """A command, run as root on a member's host, that finds the recovery target that is wanted.
+    """A command, run as root on a member's host, that finds the requested recovery target.
 
-    ``read`` returns the target of an unfinished restore, if any, and the one that is wanted now, if it can be told.
-    Raises NoRecoveryTargetError.
+    ``read`` returns the target of an unfinished restore, if any, and the requested target, if it can be determined.
+    It raises NoRecoveryTargetError.
     """
 
     argv: tuple[str, ...]
@@ -59,9 +59,9 @@ class Search:
     timeout_s: float = 120.0
 
     def targets(self, output: Output) -> tuple[RecoveryTarget, ...]:
-        """Return what the command has found. Raises NoRecoveryTargetError, also for another version's programs."""
-        signs = ("No module named", "ImportError", "main() takes")
-        if output.exit_code and any(words in output.stderr for words in signs):
+        """Parse the output. Raises NoRecoveryTargetError, also if the server has another version's programs."""
+        version_errors = ("No module named", "ImportError", "main() takes")
+        if output.exit_code and any(message in output.stderr for message in version_errors):
             raise NoRecoveryTargetError(
                 "its programs are from another version of Holdfast; nothing was changed. Run holdfast apply first. "
                 "If the database is down or half restored, restore it with the version that applied it last"

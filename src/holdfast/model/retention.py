@@ -8,5 +8,5 @@ DEFAULT_RETENTION = "14d"
 
 
 def retention_days(keep: str) -> int:
-    """Return the option ``keep`` of a layer of backups as a number."""
+    """Convert a backup layer's option ``keep``, such as ``14d``, to a number of days."""
     return int(keep.removesuffix("d"))

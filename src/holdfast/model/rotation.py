@@ -9,19 +9,19 @@ PHASE = "rotation/phase"
 
 
 class Phase(StrEnum):
-    """How far a rotation is. A phase begins only when every server has finished the one before."""
+    """The phase of a rotation. A phase begins only when every server has finished the previous one."""
 
     NONE = ""
-    # Servers accept the old and the new; clients still show the old.
+    # Servers accept old and new credentials; clients still present the old ones.
     ACCEPT = "accept"
-    # Servers accept both; clients show the new.
+    # Servers accept both; clients present the new ones.
     SWITCH = "switch"
-    # Servers accept the new only. The design is that of NONE.
+    # Servers accept only the new ones. The design is the same as in NONE.
     REVOKE = "revoke"
 
     @property
     def overlaps(self) -> bool:
-        """Whether old and new are both valid; only then a design may name `old` and `new` values."""
+        """Whether old and new values are both valid. Only then may a design refer to `old` and `new`."""
         return self in (Phase.ACCEPT, Phase.SWITCH)
 
     @property
@@ -36,15 +36,15 @@ class Phase(StrEnum):
 
     @property
     def comment(self) -> str:
-        """A line for a file whose unit reads CAs at its start only: it comes and goes when the CAs change."""
+        """A comment line that changes a file whenever the CAs change, for a unit that reads CAs only at startup."""
         return "# A rotation is under way: two CAs are trusted.\n" if self.overlaps else ""
 
 
 def old(name: str) -> str:
-    """Return the name of what a value was before the rotation."""
+    """Return the name that refers to a value as it was before the rotation."""
     return f"rotation/old/{name}"
 
 
 def new(name: str) -> str:
-    """Return the name of what a value will be after the rotation."""
+    """Return the name that refers to a value as it will be after the rotation."""
     return f"rotation/new/{name}"

@@ -1,19 +1,19 @@
-"""Two sites: which one is in charge, and what hosts tell each other about that. See also `host/sites.py`."""
+"""Two sites: which one is in charge, and the messages that hosts exchange about it. See also `host/sites.py`."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 FOLDER = "/run/holdfast-site"
-# At most one of these two files exists. With neither, the host does not know yet, and must serve nothing.
+# At most one of these two files exists. With neither, the site's role is still unknown and the host must not serve.
 IN_CHARGE, STANDBY = f"{FOLDER}/in-charge", f"{FOLDER}/standby"
 # A `SiteView` as JSON.
 VIEW = f"{FOLDER}/view.json"
 # The term as JSON, written when a new one begins.
 KEPT = "/var/lib/holdfast-site/term.json"
-# Each layer whose data follow writes LAYER/report.json here: a `Report` as JSON.
+# Each layer that replicates between the sites writes LAYER/report.json here: a `Report` as JSON.
 REPORTS = "/run/holdfast-site-reports"
-# What has not been renewed for so long says nothing any more.
+# Information that has not been refreshed for this long is stale.
 FRESH_S = 5.0
 # site-gate DELAY_S STOP_S COMMAND… runs a command while this site is in charge.
 GATE = "/usr/local/lib/holdfast/site-gate"
@@ -25,7 +25,7 @@ TRANSACTIONS = "transactions of "
 
 @dataclass(frozen=True, slots=True, order=True)
 class Term:
-    """A period in which one site is in charge; the greatest one counts. ``lost``: the other site was given up."""
+    """A period in which one site is in charge; the highest term wins. ``lost``: the other site was given up."""
 
     number: int
     site: str
@@ -34,12 +34,12 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a member says of its data, knowing the term with the number ``term``.
+    """A member's report on its data, made during the term with the number ``term``.
 
-    ``fenced``: it does not write, and cannot begin to by itself. ``follows``: it receives changes. ``position``:
-    greater for whoever has more. ``until``: it has all that was written before this moment (Unix time; 0 when
-    unknown). ``details``: what only its engine understands. ``transactions``: counts those of applications that
-    wrote, and may count others; 0 when unknown.
+    ``fenced``: it does not write, and cannot start to by itself. ``follows``: it receives changes. ``position``:
+    higher on the member with more data. ``until``: it has everything written before this Unix time; 0 if unknown.
+    ``details``: engine-specific data. ``transactions``: a count of the applications' writing transactions, which may
+    include others; 0 if unknown.
     """
 
     term: int
@@ -54,7 +54,7 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What a host tells all others: the greatest term it knows, whether it may serve, and its reports by layer."""
+    """A host's message to all others: its highest known term, whether it may serve, and its reports by layer."""
 
     term: Term
     in_charge: bool
@@ -63,7 +63,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class SiteView:
-    """What a host knew at a moment: its own term and gate, and the messages of all that it hears, itself included."""
+    """A host's view at the time ``at``: its term and gate, and the messages of all reachable hosts and itself."""
 
     at: float
     term: Term
@@ -71,6 +71,6 @@ class SiteView:
     hosts: Mapping[str, Message]
 
     def reports(self, layer: str, hosts: Iterable[str]) -> dict[str, Report]:
-        """Return what those of some hosts report of a layer that are heard."""
-        heard = ((name, self.hosts[name].reports) for name in hosts if name in self.hosts)
-        return {name: own[layer] for name, own in heard if layer in own}
+        """Return the reports on ``layer`` by host, for those of ``hosts`` that have sent one."""
+        reports_by_host = ((name, self.hosts[name].reports) for name in hosts if name in self.hosts)
+        return {name: by_layer[layer] for name, by_layer in reports_by_host if layer in by_layer}

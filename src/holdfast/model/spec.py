@@ -1,4 +1,4 @@
-"""Spec: what a person wrote in ``cluster.yaml``, checked and completed with its defaults."""
+"""Spec: the contents of ``cluster.yaml``, validated and completed with defaults."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -20,7 +20,7 @@ from holdfast.model.ssh import Ssh
 from holdfast.model.staging import Staging
 from holdfast.model.survivor import LostHost
 
-# What an application names that wants no cache.
+# The value of an application's option `cache` that selects no cache.
 NO_CACHE = "none"
 
 
@@ -29,30 +29,30 @@ class Options(Section, MemoryOptions):
 
     @classmethod
     def of(cls, layer: "Layer") -> Self:
-        """Return the options of a layer; the defaults if it has none of this kind."""
+        """Return a layer's options, or the defaults if they are not of this class."""
         return layer.options if isinstance(layer.options, cls) else cls()
 
     def hosts_with_files(self, _spec: "Spec", _hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return those hosts of a layer on which it has files that belong into backups."""
+        """Return the layer's hosts that have files to back up."""
         return ()
 
     def fails_over_early(self, _spec: "Spec", _hosts: tuple[str, ...]) -> bool:
-        """Tell whether a layer on these hosts of one site has a dead leader deposed before its lease ends."""
+        """Return whether, on these hosts of one site, a dead leader is deposed before its lease expires."""
         return False
 
     @property
     def copies_itself(self) -> bool:
-        """Whether its engine makes its own backups, and needs repositories for them."""
+        """Whether the engine makes its own backups, and needs repositories for them."""
         return False
 
     @property
     def needs_dcs(self) -> bool:
-        """Whether its hosts agree by a dcs which of them leads, or runs something."""
+        """Whether the layer's hosts use a dcs to agree on which of them leads, or runs something."""
         return False
 
     @property
     def has_wal(self) -> bool:
-        """Whether it offers a write-ahead log to backups."""
+        """Whether the engine offers a write-ahead log to backups."""
         return False
 
 
@@ -91,17 +91,17 @@ class EntryOptions(Options):
 
     @property
     def moved_by_provider(self) -> bool:
-        """Whether a provider routes the floating address, and must be told where."""
+        """Whether a provider routes the floating address, and must be notified when it moves."""
         return bool(self.announce and not self.announce.dns)
 
     @property
     def visited_as(self) -> str:
-        """The ``Host`` that a visitor's browser sends, "" when nothing is known of it."""
+        """The ``Host`` header that a visitor's browser sends; "" if unknown."""
         return self.vip or ""
 
     @property
     def balanced(self) -> bool:
-        """Whether a load balancer stands in front."""
+        """Whether the edge is behind a load balancer."""
         return False
 
 
@@ -124,32 +124,32 @@ class SiteOptions(Options):
     mail_domains: MailDomains = ()
 
     def hosts_with_files(self, spec: "Spec", hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return every host, if the application has such files; the first two when all of them are shared."""
+        """Return the hosts that back up files: none without files, the first two if all are shared, else all."""
         if len(self.shared_files(spec)) == len(self.files):
             return hosts[:2] if self.files else ()
         return hosts
 
     def shared_files(self, spec: "Spec") -> dict[str, str]:
-        """Return those directories that are the same on all hosts, and the layer of kind files that each is in."""
-        shareable = [each for each in self.files if each not in (*self.local, ".")]
-        return {each: layer.name for layer in spec.of_kind("files") for each in shareable}
+        """Map each directory that all hosts share to the layer of kind files that stores it."""
+        shareable = [folder for folder in self.files if folder not in (*self.local, ".")]
+        return {folder: layer.name for layer in spec.of_kind("files") for folder in shareable}
 
     def uses(self, cache: str) -> bool:
-        """Tell whether it uses a layer of kind cache."""
+        """Return whether the application uses the named cache layer."""
         return self.cache in ("", cache)
 
     def lacks_tls(self, _database: str) -> bool:
-        """Tell whether it speaks to a layer of kind database without TLS."""
+        """Return whether the application connects to the named database layer without TLS."""
         return False
 
     @property
     def keeps_jobs(self) -> bool:
-        """Whether programs beside its web server work off what it keeps for them."""
+        """Whether the application queues jobs for programs that run beside its web server."""
         return False
 
 
 class ShardedOptions(Options):
-    """Base for engines whose servers share the data out: none leads, and clients speak to all of them."""
+    """Base for sharded engines: there is no leader, and clients connect to all servers."""
 
 
 class Durability(StrEnum):
@@ -164,7 +164,7 @@ class Durability(StrEnum):
 class Site:
     """One of two sites, each with a complete cluster. ``vip``: its floating address, "" for none.
 
-    ``standby``: it begins as a copy of the other one. Only the servers know which one is in charge now.
+    ``standby``: the site starts as a copy of the other one. Which site is in charge now is stored on the servers.
     """
 
     name: str
@@ -177,9 +177,9 @@ class Site:
 class Host:
     """One server: its name, its IPv4 address, its failure domain (rack, room, power feed), and its site if any.
 
-    Engines use ``address`` only. ``public``: where the internet reaches it, "" if unknown. Behind 1:1 NAT no card of
-    the server has that address. ``ssh``: what the operator connects to, "" for the default. ``host_key``: the
-    fingerprint of its SSH host key, if that is pinned.
+    Engines use ``address`` only. ``public``: its internet address, "" if unknown; behind 1:1 NAT no interface of the
+    server has that address. ``ssh``: the address that the operator connects to, "" for the default. ``host_key``:
+    the fingerprint of its SSH host key, if that is pinned.
     """
 
     name: str
@@ -192,16 +192,16 @@ class Host:
 
     @property
     def external_address(self) -> str:
-        """Where visitors reach it: the public address, or its only one."""
+        """The address for visitors: the public one if known, else ``address``."""
         return self.public or self.address
 
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """One layer of the stack: its own name, what it is, its engine, the hosts it runs on, the engine's options.
+    """One layer of the stack: its name, kind, engine and hosts, and the engine's options.
 
-    ``owner``: the only application that uses it. What the file has as one layer may be one for each application, see
-    `design.shares`.
+    ``owner``: the only application that uses it. One layer in the cluster file may be split into one for each
+    application; see `design.shares`.
     """
 
     name: str
@@ -213,7 +213,7 @@ class Layer:
 
     @property
     def written(self) -> str:
-        """What it is called in the file."""
+        """The layer's name as written in the cluster file."""
         return self.name.partition(".")[0]
 
     def with_vip(self, vip: str) -> "Layer":
@@ -223,13 +223,13 @@ class Layer:
         return replace(self, options=self.options.model_copy(update={"vip": vip or None}))
 
     def number_below(self, limit: int) -> int:
-        """Return a number that follows from the layer's name: no other layer that comes or goes changes it."""
+        """Return a hash of the layer's name below ``limit``. Adding or removing other layers does not change it."""
         return crc32(self.name.encode()) % limit
 
 
 @dataclass(frozen=True, slots=True)
 class Promises:
-    """What the owner of the cluster was promised: seconds of outage and loss of acknowledged data."""
+    """The promised limits on outage time and on the loss of acknowledged data."""
 
     rto_s: float
     rpo_s: float
@@ -238,7 +238,7 @@ class Promises:
 
 @dataclass(frozen=True, slots=True)
 class SitePromises:
-    """What the loss of a site may cost: seconds of outage when the operator acts at once, and seconds of data."""
+    """The promised limits for a lost site: outage time if the operator acts at once, and seconds of lost data."""
 
     rto_s: float = 60.0
     rpo_s: float = 5.0
@@ -246,7 +246,7 @@ class SitePromises:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A directory or file beside the spec that is part of the design, known by the digest of its content."""
+    """A directory or file beside the spec that is part of the design, identified by the digest of its content."""
 
     name: str
     path: str
@@ -255,15 +255,15 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """A whole ``cluster.yaml``; hosts and layers are sorted by name, so order of keys never matters.
+    """A whole ``cluster.yaml``. Hosts and layers are sorted by name, so the order of keys never matters.
 
-    ``sources``: directories that layers name. ``given``: variables of layers whose values operators have set.
-    ``rotation``: how far the replacement of secrets is, as the vault has it. ``wireguard``: the addresses of hosts
-    lie inside a tunnel, whose packets travel between their public ones. ``imported``: layers that an import opened.
+    ``sources``: directories that layers refer to. ``given``: by layer, the variables that operators have set.
+    ``rotation``: the rotation phase, from the vault. ``wireguard``: host addresses lie inside a tunnel, whose packets
+    travel between the public addresses. ``imported``: layers that an import has opened.
 
-    ``sites``: none or two, the standby last. Components see one site's part of the file (see `at`): then ``site``
-    is that site, and ``other`` the part of the other one. ``site_number``: that of this site, or of the first
-    one. A site keeps it when the other one is removed, so whatever outlasts an apply goes by it, not by ``standby``.
+    ``sites``: none or two, the standby last. Components get the spec of one site (see `at`), in which ``site`` is
+    that site and ``other`` the other site's spec. ``site_number``: the number of this site, or of the first one. It
+    survives the removal of the other site, so anything that outlasts an apply must use it instead of ``standby``.
     """
 
     name: str
@@ -298,22 +298,22 @@ class Spec:
             return self
         if self.other:
             return replace(self.other, other=replace(self, other=None))
-        parts = {each.name: self._only(each) for each in self.sites}
-        return replace(parts.pop(site), other=parts.popitem()[1])
+        specs = {candidate.name: self._only(candidate) for candidate in self.sites}
+        return replace(specs.pop(site), other=specs.popitem()[1])
 
     def _only(self, site: Site) -> "Spec":
         hosts = {host.name: host for host in self.hosts if host.site == site.name}
         layers = {
-            name: replace(layer.with_vip(site.vip), hosts=tuple(each for each in layer.hosts if each in hosts))
+            name: replace(layer.with_vip(site.vip), hosts=tuple(host for host in layer.hosts if host in hosts))
             for name, layer in self.layers.items()
         }
-        own, number = tuple(hosts.values()), self.standby_number if site.standby else self.site_number
-        return replace(self, network=site.network, hosts=own, layers=layers, site=site, site_number=number)
+        site_hosts, number = tuple(hosts.values()), self.standby_number if site.standby else self.site_number
+        return replace(self, network=site.network, hosts=site_hosts, layers=layers, site=site, site_number=number)
 
     @property
     def by_site(self) -> tuple["Spec", ...]:
-        """Each site as a cluster of its own; just this spec when it has no sites, or is one."""
-        return tuple(self.at(each.name) for each in self.sites) if self.sites and not self.site else (self,)
+        """One spec per site; just this spec if it has no sites or already describes a single site."""
+        return tuple(self.at(site.name) for site in self.sites) if self.sites and not self.site else (self,)
 
     def host(self, name: str) -> Host:
         """Return the host of that name, at either site. Raises KeyError when there is none."""
@@ -328,17 +328,17 @@ class Spec:
         """Return the layers of a kind, sorted by name."""
         return tuple(layer for layer in self.layers.values() if layer.kind == kind)
 
-    def caches_of(self, site: Layer) -> tuple[Layer, ...]:
-        """Return the caches that belong to one application alone; that which is called just so comes first."""
-        own = (layer for layer in self.of_kind("cache") if layer.owner == site.name)
-        return tuple(sorted(own, key=lambda layer: (layer.written != layer.kind, layer.name)))
+    def caches_of(self, application: Layer) -> tuple[Layer, ...]:
+        """Return the caches that an application owns; a layer that is simply named ``cache`` comes first."""
+        caches = (layer for layer in self.of_kind("cache") if layer.owner == application.name)
+        return tuple(sorted(caches, key=lambda layer: (layer.written != layer.kind, layer.name)))
 
     def hosts_of(self, kind: str) -> tuple[str, ...]:
         """Return the names of all hosts that have a layer of a kind, sorted."""
         return tuple(sorted({host for layer in self.of_kind(kind) for host in layer.hosts}))
 
     def pair(self, hosts: tuple[str, ...]) -> tuple[str, ...]:
-        """Return two of these hosts, sorted: first those without a database, else the last ones; in two zones."""
+        """Choose two hosts, in two zones if possible; sorted. Prefers hosts without a database, then the last."""
         databases = self.hosts_of("database")
         free = [host for host in hosts if host not in databases]
         first, *others = (*free, *reversed([host for host in hosts if host in databases]))
@@ -346,36 +346,38 @@ class Spec:
         return tuple(sorted((first, *sorted(others, key=lambda host: self.host(host).zone == zone)[:1])))
 
     def spread(self, chosen: Iterable[str], others: Iterable[str], count: int) -> tuple[str, ...]:
-        """Return the chosen hosts, filled up to ``count`` from others, in new zones where possible; sorted."""
-        found = set(chosen)
-        rest = set(others) - found
-        while len(found) < count and (free := rest - found):
-            used = {self.host(name).zone for name in found}
-            found.add(min(free, key=lambda name: (self.host(name).zone in used, name)))
-        return tuple(sorted(found))
+        """Return ``chosen``, filled up to ``count`` hosts from ``others``, in unused zones if possible; sorted."""
+        selected = set(chosen)
+        candidates = set(others) - selected
+        while len(selected) < count and (unselected := candidates - selected):
+            used_zones = {self.host(name).zone for name in selected}
+            selected.add(min(unselected, key=lambda name: (self.host(name).zone in used_zones, name)))
+        return tuple(sorted(selected))
 
     def majority_zone(self, hosts: tuple[str, ...]) -> tuple[str, list[str]] | None:
-        """Return the zone that has more than half of several hosts, and those in it; None without one."""
+        """Return the zone with a majority of ``hosts``, and its hosts; None without one, or for a single host."""
         zones = grouped((self.host(name).zone, name) for name in hosts)
-        return next(((zone, own) for zone, own in zones.items() if 2 * len(own) > len(hosts) > 1), None)
+        return next(((zone, names) for zone, names in zones.items() if 2 * len(names) > len(hosts) > 1), None)
 
     @property
     def entry(self) -> EntryOptions:
-        """Return the options of the edge layer; those of an edge without floating address when there is none."""
-        found = (layer.options for layer in self.of_kind("edge"))
-        return next((each for each in found if isinstance(each, EntryOptions)), EntryOptions())
+        """The options of the edge layer; the defaults (no floating address) if there is no such layer."""
+        edge_options = (layer.options for layer in self.of_kind("edge"))
+        return next((options for options in edge_options if isinstance(options, EntryOptions)), EntryOptions())
 
     @property
     def domains(self) -> tuple[str, ...]:
-        """Return the names of all applications and of their staging copies, sorted."""
-        sites = (layer.options for layer in self.layers.values() if isinstance(layer.options, SiteOptions))
-        copies = (each.domain for each in self.stagings.values())
-        return tuple(sorted({*copies, *(name for site in sites for name in site.domains)}))
+        """The domains of all applications and of their staging copies, sorted."""
+        applications = (layer.options for layer in self.layers.values() if isinstance(layer.options, SiteOptions))
+        staging_domains = (staging.domain for staging in self.stagings.values())
+        return tuple(
+            sorted({*staging_domains, *(name for application in applications for name in application.domains)})
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A fault of a spec: where (path of keys), what is wrong, and what to write instead.
+    """An error in a spec: its location (a path of keys), a message, and what to write instead.
 
     ``on_key``: the last key itself is wrong, not its value.
     """

@@ -1,4 +1,4 @@
-"""What a database offers: to applications and their routes, to backups of its log, and to who watches its leader."""
+"""The terms that a database offers to applications and routers, to log backups, and to the watcher of its leader."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from holdfast.model.terms import Terms
 
 @dataclass(frozen=True, slots=True)
 class HttpCheck:
-    """How a server is asked over HTTPS whether it has a role: then it answers 200, and ``says`` is in the answer."""
+    """An HTTPS check of a server's role. A server with the role returns status 200 and a response with ``says``."""
 
     port: int
     path: str
@@ -20,10 +20,10 @@ class HttpCheck:
 
 @dataclass(frozen=True, slots=True)
 class SqlLogin:
-    """How an application reaches its database: on its own host, as a user who owns one of that name.
+    """How an application connects to its database: through its own host, as the owner of the database ``account``.
 
-    ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the file with the CA of both,
-    or "" without TLS. ``stand_in``: the user who logs in for the owner while the owner's password is replaced.
+    ``leader_port`` leads to the leader, ``replica_port`` to replicas. ``authority``: the CA file for both, or ""
+    without TLS. ``stand_in``: the user that logs in instead of the owner while the owner's password is rotated.
     """
 
     account: str
@@ -36,7 +36,7 @@ class SqlLogin:
 
     @property
     def pieces(self) -> dict[str, str]:
-        """The variables for programs that take no URL."""
+        """The environment variables for programs that do not accept a URL."""
         return {
             "DB_HOST": self.host,
             "DB_PORT": str(self.leader_port),
@@ -49,7 +49,7 @@ class SqlLogin:
 
 @dataclass(frozen=True, slots=True)
 class Migrations:
-    """A program by which data know which release prepared them, and which watches over that; and what it needs."""
+    """The program that records and guards which release has prepared the data, and the package that it needs."""
 
     program: str
     client_package: str
@@ -57,19 +57,19 @@ class Migrations:
 
 @dataclass(frozen=True, slots=True)
 class SqlDialect:
-    """How clients of drills speak to a database, where engines differ. Values stand as ``%s`` in statements.
+    """The engine-specific SQL of drill clients. Statements use ``%s`` as the placeholder.
 
-    - ``driver``: the client library. ``settings``: of each session, such as time limits, and where its tables are.
-    - ``create`` and ``drop``: make that place, and remove it with all that is in it, if it is there.
-    - ``position``: how far the leader has written. ``replayed``: whether the server that is asked has got so far.
-    - ``insert``: the run, session and number of a row into ``ledger``; answers which leadership wrote it, as a number
-      (or NULL), and the server's address. ``keys``: all of them as ``run/session/number``, divided by blanks, and the
-      server's address.
-    - ``compare_and_set``: gives the row ``k`` of ``register`` a new value if it has the expected one; values: new,
-      ``k``, expected. It answers the new version; 0 or nothing when another value was there.
-    - ``begin_read``: a transaction that sees one moment. ``balances``: of each ``account`` by ``id``, each with the
-      server's address.
-    - ``row_key``: for an engine that demands a primary key, a last column that statements need not name.
+    - ``driver``: the client library. ``settings``: session settings, such as timeouts and the tables' namespace.
+    - ``create`` and ``drop``: create that namespace, and drop it with all its contents if it exists.
+    - ``position``: the leader's write position. ``replayed``: whether the queried server has reached a position.
+    - ``insert``: adds a row (run, session, number) to ``ledger``; returns the number of the leadership that wrote it
+      (or NULL), and the server's address. ``keys``: returns all rows as ``run/session/number``, separated by spaces,
+      and the server's address.
+    - ``compare_and_set``: updates row ``k`` of ``register`` if it has the expected value; parameters: new value,
+      ``k``, expected value. Returns the new version, or 0 or no row if the value differed.
+    - ``begin_read``: begins a snapshot transaction. ``balances``: the balance of each ``account`` by ``id``, each
+      with the server's address.
+    - ``row_key``: for an engine that requires a primary key, a last column that statements need not name.
     """
 
     driver: Literal["psycopg", "aiomysql"]
@@ -88,24 +88,24 @@ class SqlDialect:
 
 @dataclass(frozen=True, slots=True)
 class SqlTerms(Terms):
-    """A server that speaks SQL. One of them leads and takes writes; the others are its replicas.
+    """An SQL server. One server leads and takes writes; the others are its replicas.
 
-    ``all_write``: several may say that they lead, and each client does best to take the nearest.
+    ``all_write``: several servers may report that they lead, and each client should prefer the nearest.
 
-    - ``environment``: the variables by which applications find it, DATABASE_URL among them.
-    - ``leader`` and ``replica``: how it is asked for its role.
-    - ``account``: a database and its owner that are always there, for clients that are no application of the file.
-      An application has a database and a user of its own. ``secrets``: below it are the passwords, by user.
-    - ``dialect``: how drills speak to it. ``dumps``: how `holdfast import` brings some into it; None: it cannot.
-    - ``dump_command``: run by root on the leader's host, with a database's name; prints it as SQL.
-    - ``import_account``: run by root on a member's host. ``create NAME`` makes a temporary account that reaches only
-      a database of that name, with the password from stdin; ``drop NAME`` removes it, and a trial's database.
-    - ``max_sessions``: how many a server takes at a time.
-    - ``migrations``: None when its data cannot say which release prepared them.
+    - ``environment``: the variables that point applications to the database, including DATABASE_URL.
+    - ``leader`` and ``replica``: the checks for each role.
+    - ``account``: a database and owner that always exist, for clients other than the cluster file's applications.
+      Each application has its own database and user. ``secrets``: the name prefix of the users' passwords.
+    - ``dialect``: the SQL for drills. ``dumps``: support for `holdfast import`; None if there is none.
+    - ``dump_command``: run by root on the leader's host with a database name; prints that database as SQL.
+    - ``import_account``: run by root on a member's host. ``create NAME`` makes a temporary account, limited to the
+      database of that name, with the password from stdin; ``drop NAME`` removes it, and a trial's database.
+    - ``max_sessions``: the limit on concurrent sessions per server.
+    - ``migrations``: None if the data cannot record which release prepared it.
     - ``relay``: the program that encrypts for clients without TLS; see `host/relay.py`.
-    - ``standalone``: the program of a server in no cluster, for a staging copy. ``load FOLDER ACCOUNT PASSWORD_FILE``
-      makes it from what `BackupTasks.dump` prints; ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
-    - ``stand_in``: for an engine whose users have one password only. It names the user who has an account's rights
+    - ``standalone``: the program of a staging copy's single server. ``load FOLDER ACCOUNT PASSWORD_FILE`` creates it
+      from the output of `BackupTasks.dump`; ``serve FOLDER PORT TLS`` runs it, with TLS.crt and TLS.key.
+    - ``stand_in``: for an engine with only one password per user. Returns the user that has an account's privileges
       and its new password during a rotation.
     """
 
@@ -128,20 +128,20 @@ class SqlTerms(Terms):
 
     @property
     def further_ports(self) -> tuple[int, ...]:
-        """Those at which it is asked for its role."""
+        """The ports of the role checks."""
         return tuple(sorted({self.leader.port, self.replica.port}))
 
     def secret(self, account: str) -> str:
-        """Return the name of a user's password."""
+        """Return the name of the secret with a user's password."""
         return f"{self.secrets}/{account}"
 
 
 @dataclass(frozen=True, slots=True)
 class WalTerms(Terms):
-    """A database whose write-ahead log can be kept, so that any moment comes back.
+    """A database whose write-ahead log can be archived for point-in-time recovery.
 
-    ``data``: its folder; ``socket_folder``: where it answers on its own host; ``system_user``: whose its files are.
-    ``copy``: the program that runs and reads a copy which was restored beside it.
+    ``data``: its data folder. ``socket_folder``: the folder of its local socket. ``system_user``: its files' owner.
+    ``copy``: the program that runs and queries a copy that was restored beside the database.
     """
 
     kind: ClassVar[str] = "wal"
@@ -153,14 +153,14 @@ class WalTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class FailoverTerms(Terms):
-    """A database whose leader holds a key in the dcs: what somebody must know who watches over it on its own host.
+    """A database whose leader holds a key in the dcs, described for a watcher on the same host.
 
-    - ``prefix``: below it are the keys: leader, sync, config, members/. ``unit``: what runs the database.
-    - ``api_port``, ``status_path``, ``wake_path``: where the manager tells its state, and where it is woken.
-    - ``pid_file``: of the database. ``receiver`` and ``recovering``: what is in the title of the process that streams
-      from the leader, and in that of the one that only a replica has.
-    - ``login``: a program that logs in. ``socket``: where the database answers, and ``knock``: hexadecimal bytes that
-      it answers before anything else.
+    - ``prefix``: the prefix of the keys leader, sync, config and members/. ``unit``: the database's systemd unit.
+    - ``api_port``, ``status_path``, ``wake_path``: the manager's API, with the paths that report status and wake it.
+    - ``pid_file``: the database's PID file. ``receiver``: part of the title of the process that streams from the
+      leader. ``recovering``: the same for the process that only a replica has.
+    - ``login``: a program that logs in. ``socket``: the database's socket. ``knock``: bytes, in hexadecimal, that the
+      database responds to before anything else.
     """
 
     kind: ClassVar[str] = "failover"

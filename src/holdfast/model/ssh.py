@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Ssh:
-    """How the servers are reached. ``operators``: the public keys that may log in, by name; none: not managed.
+    """The SSH settings. ``operators``: the public keys that may log in, by name; empty if keys are not managed.
 
-    ``names_user``: the file says who the user is. Otherwise ``~/.ssh/config`` may name another one than root.
+    ``names_user``: the cluster file sets the user. Otherwise ``~/.ssh/config`` may override the default, root.
     """
 
     user: str

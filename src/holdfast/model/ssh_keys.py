@@ -12,12 +12,12 @@ from holdfast.model.fields import WordError
 
 NEW_KEY = "make a new one: ssh-keygen -t ed25519"
 RSA_BITS_MIN = 2048
-# Known by its form, because cryptography has deprecated reading it.
+# Recognised by pattern, because cryptography has deprecated loading DSA keys.
 _DSA = re.compile(r"ssh-dss ([A-Za-z0-9+/]{4})+([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
 
 def public_key(line: str) -> str:
-    """Return the kind and data of a key without its comment. Raises WordError, which never repeats the text."""
+    """Return a key's type and data, without its comment. Raises WordError, which never quotes the input."""
     key = " ".join(line.split()[:2])
     if re.search(r"\S\s+(ssh|ecdsa|sk)-\S+ AAAA", line.strip().partition("\n")[0]):
         raise WordError("must be a key without options such as from=", "remove all that stands before the key's type")
@@ -32,11 +32,11 @@ def public_key(line: str) -> str:
 
 
 def weakness(key: str) -> str:
-    """Say why a public key should be replaced; "" if it is sound."""
+    """Return the reason why a public key should be replaced, or "" if it is sound."""
     if _DSA.fullmatch(key):
         return "sshd no longer accepts DSA keys: this operator cannot log in"
-    found = load_ssh_public_key(key.encode())
-    is_short = isinstance(found, rsa.RSAPublicKey) and found.key_size < RSA_BITS_MIN
+    parsed = load_ssh_public_key(key.encode())
+    is_short = isinstance(parsed, rsa.RSAPublicKey) and parsed.key_size < RSA_BITS_MIN
     return f"an RSA key under {RSA_BITS_MIN} bits is not safe" if is_short else ""
 
 

@@ -1,4 +1,4 @@
-"""Staging copies of applications. Commands make and remove them, so the vault knows them, not the cluster file."""
+"""Staging copies of applications. Commands create and remove them, so they are in the vault, not the cluster file."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -6,35 +6,35 @@ from typing import ClassVar
 
 from holdfast.model.terms import Terms
 
-# In the vault, before the name of an application's layer.
+# The vault key prefix; the name of an application's layer follows.
 STAGED = "vault/staging/"
-# Who visitors say that they are.
+# The user name with which visitors log in.
 VISITOR = "staging"
 
 
 @dataclass(frozen=True, slots=True)
 class Staging:
-    """The copy of an application: the name under which it is visited, and the one host that has it."""
+    """The staging copy of an application: its domain, and the single host that runs it."""
 
     domain: str
     host: str
 
     @property
     def noted(self) -> str:
-        """How it stands in the vault."""
+        """The text that represents the copy in the vault."""
         return f"{self.domain} on {self.host}"
 
 
 def stagings_in(vault: Mapping[str, str], layers: Iterable[str]) -> dict[str, Staging]:
-    """Return the copies that the values of a vault name, by their layers."""
+    """Return the staging copies recorded in a vault's values, by layer."""
     return {name: Staging(*vault[STAGED + name].partition(" on ")[::2]) for name in layers if STAGED + name in vault}
 
 
 @dataclass(frozen=True, slots=True)
 class StagingTerms(Terms):
-    """A copy that visitors find under ``domain``. ``secret``: the name of their password.
+    """A staging copy served under ``domain``. ``secret``: the name of the visitors' password.
 
-    ``originals``: the names of production, which its data have in their links.
+    ``originals``: the production domains, which links in the copy's data still contain.
     """
 
     kind: ClassVar[str] = "staging"

@@ -18,16 +18,16 @@ Folder = Annotated[str, matching("/[A-Za-z0-9._/-]+", "the whole path of a direc
 
 
 class Elsewhere(Section):
-    """What all of them have in common."""
+    """Base of the off-site storages."""
 
     @property
     def place(self) -> str:
-        """Where it is, for people."""
+        """The location, for display."""
         raise NotImplementedError
 
     @property
     def files(self) -> Mapping[str, str]:
-        """The options that name a file of the user, with its path."""
+        """The paths of the user's files, by option."""
         raise NotImplementedError
 
 
@@ -48,7 +48,7 @@ class S3(Elsewhere):
 
     @property
     def files(self) -> Mapping[str, str]:
-        """The secret, and the certificate if there is one."""
+        """The secret key, and the CA certificate if there is one."""
         return {"secret_key": self.secret_key} | ({"ca": self.ca} if self.ca else {})
 
 
@@ -70,7 +70,7 @@ class Sftp(Elsewhere):
 
     @property
     def files(self) -> Mapping[str, str]:
-        """The key, and those of the server."""
+        """The private key, and the server's host keys."""
         return {"key": self.key, "known_hosts": self.known_hosts}
 
 
@@ -83,7 +83,7 @@ class Place(Section):
 
     @property
     def elsewhere(self) -> Elsewhere | None:
-        """What it is when it is none of the hosts."""
+        """The off-site storage; None if this item has none."""
         return self.s3 or self.sftp
 
 
@@ -107,7 +107,7 @@ class BackupOptions(Options):
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A whole set of backups, on a host or elsewhere. ``number``: by which engines know it at its site."""
+    """A whole set of backups, on a host or off-site. ``number`` identifies it to the engines at its site."""
 
     number: int
     host: str = ""
@@ -116,41 +116,47 @@ class Repository:
 
     @property
     def place(self) -> str:
-        """Where it is, for people."""
+        """The location, for display."""
         return self.elsewhere.place if self.elsewhere else self.host
 
     @property
     def secrets(self) -> str:
-        """What the names of the values begin with that open it."""
+        """The name prefix of the repository's secrets."""
         return f"backup/{self.number}" + (f"-site{self.site_number}" if self.site_number > 1 else "")
 
 
 def repositories(spec: Spec, layer: Layer) -> tuple[Repository, ...]:
-    """Return all repositories in the order of the file; by default two hosts, so that one is never the leader's.
+    """Return all repositories in the file's order; by default two hosts, so that one is not on the leader's host.
 
-    A site has those on its own hosts, and a folder in each storage elsewhere: see `folder_of`.
+    A site has the repositories on its own hosts, and a folder in each off-site storage: see `folder_of`.
     """
-    named: list[tuple[str, Elsewhere | None]] = []
-    for each in BackupOptions.of(layer).to:
-        named += [(host, None) for host in each.hosts] + ([("", each.elsewhere)] if each.elsewhere else [])
+    locations: list[tuple[str, Elsewhere | None]] = []
+    for place in BackupOptions.of(layer).to:
+        locations += [(host, None) for host in place.hosts] + ([("", place.elsewhere)] if place.elsewhere else [])
     if site := spec.by_site[0].site:
-        own = {host.name for host in spec.by_site[0].hosts}
-        named = [(host, elsewhere) for host, elsewhere in named if host in own or elsewhere]
+        site_hosts = {host.name for host in spec.by_site[0].hosts}
+        locations = [(host, elsewhere) for host, elsewhere in locations if host in site_hosts or elsewhere]
     if spec.site_number > 1:
-        # Its hosts had their numbers before a standby site had storages.
-        hosts = [host for host, _ in named if host] or (_default_hosts(spec, layer) if site and site.standby else ())
-        named = [*((host, None) for host in hosts), *(each for each in named if each[1])]
-    found = dict.fromkeys(named or [(host, None) for host in _default_hosts(spec, layer)])
-    return tuple(Repository(number, *each, spec.site_number) for number, each in enumerate(found, start=1))
+        # Hosts come first: they were numbered before standby sites had off-site storages.
+        hosts = [host for host, _ in locations if host] or (
+            _default_hosts(spec, layer) if site and site.standby else ()
+        )
+        locations = [*((host, None) for host in hosts), *(location for location in locations if location[1])]
+    unique_locations = dict.fromkeys(locations or [(host, None) for host in _default_hosts(spec, layer)])
+    return tuple(
+        Repository(number, *location, spec.site_number) for number, location in enumerate(unique_locations, start=1)
+    )
 
 
 def folder_of(spec: Spec | None) -> str:
-    """Return the folder of a site, or of a cluster, in every storage elsewhere; "" if there is none.
+    """Return the folder of a site, or of a cluster, in every off-site storage; "" if there is no such storage.
 
-    Sites never share one. A site that was given up may go on writing, under timeline numbers that the other one uses
-    too, and would expire that one's backups.
+    Sites never share a folder. A site that was given up may go on writing, under timeline numbers that the other site
+    uses too, and would expire the other site's backups.
     """
-    if not spec or not any(each.elsewhere for layer in spec.of_kind("backup") for each in BackupOptions.of(layer).to):
+    if not spec or not any(
+        place.elsewhere for layer in spec.of_kind("backup") for place in BackupOptions.of(layer).to
+    ):
         return ""
     return spec.name if spec.site_number == 1 else f"{spec.name}.site{spec.site_number}"
 
@@ -172,10 +178,12 @@ def exposed_hosts(spec: Spec) -> frozenset[str]:
 
 
 def served(spec: Spec, layer: Layer, host: str, sources: Iterable[str]) -> tuple[Repository, ...]:
-    """Return the repositories that a host makes backups for: its own, and on one host also those elsewhere.
+    """Return the repositories that a host makes backups for: its own, and on one host also the off-site ones.
 
-    ``sources``: the hosts that may do so when none has a repository.
+    ``sources``: the candidates for that one host if no host has a repository.
     """
-    every = repositories(spec, layer)
-    agent = next((each.host for each in every if each.host), "") or max(sources, default="")
-    return tuple(each for each in every if (each.host or agent) == host)
+    all_repositories = repositories(spec, layer)
+    offsite_host = next((repository.host for repository in all_repositories if repository.host), "") or max(
+        sources, default=""
+    )
+    return tuple(repository for repository in all_repositories if (repository.host or offsite_host) == host)

@@ -1,16 +1,16 @@
-"""What it takes to continue from the only server that is left: `holdfast restore --survivor`."""
+"""Values for continuing from the only remaining server: `holdfast restore --survivor`."""
 
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-# In the vault: the lock-out token of each host by its name, and a `LostHost` for each host that was given up.
+# Vault key prefixes: each host's lock-out token by host name, and a `LostHost` for each host that was given up.
 TOKENS, LOST_HOSTS = "lockout/", "vault/lost/"
 
 
 @dataclass(frozen=True, slots=True)
 class Survival:
-    """An engine's two commands on the survivor. Both run as root, with the old configuration, and may be repeated.
+    """An engine's two commands on the survivor. Both run as root with the old configuration, and are idempotent.
 
     - ``assess`` changes nothing. It prints what this copy may lack, and fails if the copy is unusable; () for data
       that the cluster can do without.

@@ -1,4 +1,4 @@
-"""Task: one step of an operation, a command that may take hours, with its reason and how one sees that it is done."""
+"""Task: one step of an operation. It has a command that may take hours, a reason, and a test for completion."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -13,15 +13,15 @@ Pending = Callable[[Mapping[Member, Reading]], Iterable[Member]]
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A command that is run as root on a member's host, and goes on there when the operator's connection is lost.
+    """A command that runs as root on a member's host, and continues if the operator's connection is lost.
 
-    - ``what``: what happens, naming the member; ``why``: why it is done, and done so; ``interrupts``: what clients
-      notice of it, "" for nothing. The operator reads all three before anything begins.
-    - ``pending``: which members of this component have not yet reached the task's result. When none is pending,
-      the task is done: it is not run (again), and the next one may begin.
+    - ``what``: the action, naming the member. ``why``: the reason for it, and for the method. ``interrupts``: the
+      effect on clients, "" for none. The operator sees all three before anything begins.
+    - ``pending``: the members of this component that have not yet reached the task's result. When none is pending,
+      the task is done: it is not run (again), and the next task may begin.
     - ``timeout_s``: the command is ended after this time.
-    - ``aside``: it runs at low priority, behind everything that serves customers.
-    - ``forced``: it is run even if none is pending, since an earlier step voids the result that the readings show.
+    - ``aside``: it runs at lower priority than everything that serves customers.
+    - ``forced``: it runs even if no member is pending, because an earlier step voids the result in the readings.
     """
 
     member: Member
@@ -36,17 +36,17 @@ class Task:
 
 
 def leaves(member: Member, *roles: str) -> Pending:
-    """Return the condition that a member has none of some roles any more."""
+    """Return a condition that keeps ``member`` pending while it has, or may have, one of ``roles``."""
     return lambda readings: [member] if readings[member].role in roles or member in in_doubt(readings, roles) else []
 
 
 def in_doubt(readings: Mapping[Member, Reading], roles: tuple[str, ...]) -> tuple[Member, ...]:
-    """Return the members that may have a leading role unseen: their probes timed out, and nobody else has it."""
+    """Return the members that may hold a leading role unnoticed: their probes timed out, and no member reports it."""
     if not roles or any(reading.role in roles for reading in readings.values()):
         return ()
     return tuple(member for member, reading in readings.items() if reading.timed_out)
 
 
-def until_done(member: Member, fact: str, asked: datetime) -> Pending:
-    """Return the condition that something was not done there since a moment, as a fact of its readings tells."""
-    return lambda readings: [member] if float(readings[member].facts.get(fact, 0)) < asked.timestamp() else []
+def until_done(member: Member, fact: str, requested_at: datetime) -> Pending:
+    """Return a condition that keeps ``member`` pending until the Unix time in ``fact`` reaches ``requested_at``."""
+    return lambda readings: [member] if float(readings[member].facts.get(fact, 0)) < requested_at.timestamp() else []

@@ -1,4 +1,4 @@
-"""The texts that ship inside a component's folder: templates, programs that go to servers as they are, tables."""
+"""Load the texts in a component's folder: templates, programs that are copied to servers verbatim, and tables."""
 
 import sys
 from contextlib import suppress
@@ -17,27 +17,27 @@ HEAD = "# Written by Holdfast. Changes made here are shown as drift and undone b
 
 
 class _Compiled(BytecodeCache):
-    """Compiled templates, kept where Python keeps compiled modules: every command needs a hundred of them.
+    """A cache of compiled templates in ``__pycache__``, because every command needs about a hundred templates.
 
-    Where nothing may be written, as in a copy that root installed for everybody, they are compiled each time.
+    If that folder is not writable, as in a system-wide installation, templates are compiled on every run.
     """
 
     def __init__(self, package: str) -> None:
         self._folder = Path(str(files(package))) / "__pycache__"
 
     def load_bytecode(self, bucket: Bucket) -> None:
-        """Read what was kept; the bucket itself sees whether it fits template and program."""
+        """Load cached bytecode. The bucket itself checks that it matches the template and the interpreter."""
         with suppress(OSError, EOFError, ValueError, TypeError), self._file(bucket).open("rb") as file:
             bucket.load_bytecode(file)
 
     def dump_bytecode(self, bucket: Bucket) -> None:
-        """Keep a template; whole or not at all, as others may read it now."""
+        """Store bytecode atomically, because other processes may be reading the file."""
         file = self._file(bucket)
-        fresh = file.with_name(f"{file.name}.{id(bucket)}")
+        temporary_file = file.with_name(f"{file.name}.{id(bucket)}")
         with suppress(OSError):
             self._folder.mkdir(exist_ok=True)
-            fresh.write_bytes(bucket.bytecode_to_string())
-            fresh.replace(file)
+            temporary_file.write_bytes(bucket.bytecode_to_string())
+            temporary_file.replace(file)
 
     def _file(self, bucket: Bucket) -> Path:
         return self._folder / f"{bucket.key}.{sys.implementation.cache_tag}.j2c"
@@ -46,7 +46,7 @@ class _Compiled(BytecodeCache):
 @cache
 def _environment(package: str) -> Environment:
     # Configuration files, not HTML: nothing is escaped, and a missing name is an error.
-    found = Environment(  # noqa: S701
+    environment = Environment(  # noqa: S701
         loader=PackageLoader(package),
         undefined=StrictUndefined,
         trim_blocks=True,
@@ -55,9 +55,9 @@ def _environment(package: str) -> Environment:
         auto_reload=False,
         bytecode_cache=_Compiled(package),
     )
-    found.filters["sh"] = quoting.sh
-    found.globals["as_root"] = quoting.AS_ROOT
-    return found
+    environment.filters["sh"] = quoting.sh
+    environment.globals["as_root"] = quoting.AS_ROOT
+    return environment
 
 
 def render(package: str, template: str, **values: object) -> str:
@@ -74,19 +74,19 @@ def program(package: str, name: str) -> str:
 
 @cache
 def module(name: str) -> str:
-    """Return the text of a module that goes to servers as it is. Raises OSError when there is none."""
-    found = find_spec(name)
-    if found is None or found.origin is None:
+    """Return the source of a module, to copy to servers verbatim. Raises OSError when there is none."""
+    spec = find_spec(name)
+    if spec is None or spec.origin is None:
         raise FileNotFoundError(f"there is no module {name}")
-    return Path(found.origin).read_text()
+    return Path(spec.origin).read_text()
 
 
 @cache
 def submodules(name: str) -> tuple[str, ...]:
     """Return the full names of the modules in a package; none if ``name`` is a plain module."""
-    found = find_spec(name)
-    folders = found.submodule_search_locations if found else None
-    return tuple(f"{name}.{each.name}" for each in iter_modules(folders or ()))
+    spec = find_spec(name)
+    folders = spec.submodule_search_locations if spec else None
+    return tuple(f"{name}.{submodule.name}" for submodule in iter_modules(folders or ()))
 
 
 @cache

@@ -1,4 +1,4 @@
-"""Terms: for each kind of service, what its clients must know. Engines meet in these, never by name."""
+"""Terms: for each kind of service, the details that its clients need. Engines connect by these, never by name."""
 
 from dataclasses import dataclass
 from typing import ClassVar
@@ -6,7 +6,7 @@ from typing import ClassVar
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """Base of the terms of every kind. ``kind``: the word by which a `Need` asks for it."""
+    """Base of the terms of every kind. ``kind``: the name by which a `Need` requests the service."""
 
     kind: ClassVar[str]
 
@@ -18,10 +18,10 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class DcsTerms(Terms):
-    """A store in which servers agree on a leader. Each client can write all of it, and so take over the databases.
+    """A store in which servers agree on a leader. Any client can write every key, and so take over the databases.
 
-    ``protocol``: in the words of those who speak it. ``client_package``: Debian's Python package for that.
-    ``gateway``: the path where its JSON interface begins.
+    ``protocol``: the protocol's name, as clients call it. ``client_package``: Debian's Python package for it.
+    ``gateway``: the base path of the JSON API.
     """
 
     kind: ClassVar[str] = "dcs"
@@ -31,11 +31,11 @@ class DcsTerms(Terms):
 
 
 class LockTerms(Terms):
-    """A lock in the dcs for each application that `needs_dcs`, and no way to anything else there.
+    """A lock in the dcs for each application that `needs_dcs`, without access to anything else there.
 
     Clients post JSON with the name of their layer as ``lock``: to ``/take`` with ``lease_s``, to ``/renew`` and
-    ``/release`` with the ``lease``, to ``/read`` and ``/write`` with the ``name`` and ``text`` of a note. The note
-    ``host`` names the holder.
+    ``/release`` with the ``lease``, to ``/read`` and ``/write`` with the ``name`` and ``text`` of a stored value.
+    The value ``host`` names the holder.
     """
 
     kind: ClassVar[str] = "lock"
@@ -45,7 +45,7 @@ class LockTerms(Terms):
 class CacheTerms(Terms):
     """A cache with one primary. ``secret``: the name of the password.
 
-    ``checks``: texts to send over TLS, each with the beginning of the answer that only the primary gives.
+    ``checks``: requests to send over TLS, each with the start of the response that only the primary gives.
     """
 
     kind: ClassVar[str] = "cache"
@@ -56,16 +56,16 @@ class CacheTerms(Terms):
 
 
 class CacheShardTerms(Terms):
-    """A cache server that has a part of the keys; clients speak to all of them."""
+    """A cache server that holds a share of the keys; clients connect to all shards."""
 
     kind = "cache-shard"
 
 
 @dataclass(frozen=True, slots=True)
 class LocalSqlTerms(Terms):
-    """The way to a database's leader, and by ``replica_port`` to its replicas, for clients on the same host.
+    """A route to a database's leader, and through ``replica_port`` to its replicas, for clients on the same host.
 
-    ``plain_ports``: both ways again, for clients without TLS; none where no application asks for them.
+    ``plain_ports``: the same two routes for clients without TLS; empty if no application needs them.
     """
 
     kind: ClassVar[str] = "local-sql"
@@ -74,23 +74,23 @@ class LocalSqlTerms(Terms):
 
     @property
     def further_ports(self) -> tuple[int, ...]:
-        """That of the replicas, and those without TLS."""
+        """The replica port, and the ports without TLS."""
         return (self.replica_port, *self.plain_ports)
 
 
 class LocalCacheTerms(Terms):
-    """The way to a cache's primary, for clients on the same host."""
+    """A route to a cache's primary, for clients on the same host."""
 
     kind = "local-cache"
 
 
 @dataclass(frozen=True, slots=True)
 class HttpTerms(Terms):
-    """An application. ``health``: the path that says how it is, asked under the name ``health_host``.
+    """An application. ``health``: the path of its health check, requested with the host name ``health_host``.
 
-    ``domains`` and ``path``: where its visitors find it; without domains it answers to any name.
+    ``domains`` and ``path``: where it is served; without domains it answers to any name.
     ``closed``: it waits for its import, and no visitor may reach it.
-    ``page_cache_s``: how long the edge may keep its pages for anonymous visitors; 0 for not at all.
+    ``page_cache_s``: how long the edge may cache its pages for anonymous visitors; 0 disables caching.
     """
 
     kind: ClassVar[str] = "http"
@@ -104,9 +104,9 @@ class HttpTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class BalancerTerms(Terms):
-    """Who finds a server of an application for each request, on every edge host.
+    """The load balancer on every edge host, which picks an application server for each request.
 
-    ``sockets``: where the edge of the same host comes. ``changing``: a file that is there while servers are
+    ``sockets``: where the edge on the same host connects. ``changing``: a file that exists while servers are
     changed one by one.
     """
 
@@ -117,9 +117,9 @@ class BalancerTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class EntryTerms(Terms):
-    """The edge. Whoever asks ``live_path`` under ``live_name`` at ``live_port`` learns whether it works.
+    """The edge. Its liveness check is a request for ``live_path`` on ``live_port``, with the host name ``live_name``.
 
-    ``certificate`` and ``key``: its own files, for as long as no authority has given it better ones.
+    ``certificate`` and ``key``: its own files, which it uses until an authority has issued a better certificate.
     """
 
     kind: ClassVar[str] = "entry"
@@ -133,7 +133,7 @@ class EntryTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class PublicCertificateTerms(Terms):
-    """Files of a certificate that browsers trust. ``challenges``: the folder with answers to its authority."""
+    """The files of a certificate that browsers trust. ``challenges``: the folder with responses to its CA."""
 
     kind: ClassVar[str] = "public-certificate"
     certificate: str
@@ -142,27 +142,27 @@ class PublicCertificateTerms(Terms):
 
 
 class RelayTerms(Terms):
-    """Where an edge takes the requests that the other site passes on."""
+    """The port on which an edge accepts requests that the other site forwards."""
 
     kind = "relay"
 
 
 class PageTerms(Terms):
-    """The page that shows how the cluster is."""
+    """The console page, which shows the cluster's status."""
 
     kind = "page"
 
 
 @dataclass(frozen=True, slots=True)
 class ArchiveTerms(Terms):
-    """Who keeps the write-ahead log of a database on the same host.
+    """An archiver for the write-ahead log of a database on the same host.
 
-    ``push`` and ``fetch``: command lines as databases run them; ``%p`` is the path of a log segment, ``%f`` its name.
-    ``restore``: a program.
-    ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]`` brings
-    one back; ``has-backup DATA_DIRECTORY`` prints yes or no, and fails while nobody can know;
-    ``timelines DATA_DIRECTORY --from FOLDER`` prints the numbers of those that another site has archived.
-    With ``--require-all`` the first two fail unless every repository answers.
+    ``push`` and ``fetch``: command lines for the database; ``%p`` is the path of a log segment, ``%f`` its name.
+    ``restore``: a program with three subcommands.
+    ``restore DATA_DIRECTORY latest|time|xid|lsn|immediate [TARGET] [--repo N] [--timeline N] [--from FOLDER]``
+    restores a database; ``has-backup DATA_DIRECTORY`` prints yes or no, and fails if that cannot be determined;
+    ``timelines DATA_DIRECTORY --from FOLDER`` prints the numbers of the timelines that another site has archived.
+    With ``--require-all`` the first two fail unless every repository responds.
     """
 
     kind: ClassVar[str] = "archive"
@@ -173,10 +173,10 @@ class ArchiveTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class KeptFilesTerms(Terms):
-    """Files that belong into backups: whose they are, in which ``folders``, and the system user who owns them.
+    """Files to back up: their ``application``, their ``folders``, and the system ``user`` that owns them.
 
-    ``shared``: those of the folders that are the same on all hosts. ``standby``: shared folders that another host
-    backs up, and this one only while that one does not.
+    ``shared``: the folders among them that all hosts share. ``standby``: shared folders that another host normally
+    backs up; this host does so only while the other one does not.
     """
 
     kind: ClassVar[str] = "kept-files"
@@ -188,20 +188,20 @@ class KeptFilesTerms(Terms):
 
 
 class SavedFilesTerms(Terms):
-    """Files are there: they were brought back, if need be."""
+    """An application's files are in place, restored from a backup if necessary."""
 
     kind = "saved-files"
 
 
 @dataclass(frozen=True, slots=True)
 class StoreTerms(Terms):
-    """Places that keep what a database on the same host copies away by itself: all its data, and the log since.
+    """Repositories for a database on the same host that makes its own backups: full copies, and the log since.
 
-    ``places``: what they are called. ``program``, which root runs:
-    ``PROGRAM keep PLACE OWNER full|log NAME [KEY=VALUE…] -- COMMAND…`` keeps what a command prints, unless it fails;
-    ``PROGRAM kept OWNER`` tells as JSON what each place has; ``PROGRAM bring PLACE ID NAME`` prints one of these.
-    Both take ``--from FOLDER``, for what another site has in the storages elsewhere.
-    Of log with the same name the newest is kept, and of all as much as the layer of backups says.
+    ``places``: the repositories' names. ``program`` is run by root:
+    ``PROGRAM keep PLACE OWNER full|log NAME [KEY=VALUE…] -- COMMAND…`` stores a command's stdout, unless it fails;
+    ``PROGRAM kept OWNER`` lists each repository's contents as JSON; ``PROGRAM bring PLACE ID NAME`` prints one item.
+    The last two take ``--from FOLDER`` for another site's off-site backups.
+    Of log files with the same name, the newest is kept. The backup layer's retention applies to all items.
     """
 
     kind: ClassVar[str] = "store"
@@ -211,17 +211,17 @@ class StoreTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class SharedFolderTerms(Terms):
-    """A folder that is the same on several hosts, for applications on the same host. ``unit``: what mounts it.
+    """A folder shared by several hosts, for applications on the same host. ``unit``: the unit that mounts it.
 
-    Where it is, and who owns what in it: see `model/folders.py`.
+    For paths and owners, see `model/folders.py`.
 
-    ``bulk_load``: root's command that copies many files faster than the mount does. Its arguments are a local
+    ``bulk_load``: a command for root that copies many files faster than the mount does. Its arguments are a local
     directory that only root can change, and a new name at the top of an application's folder. It prints the bytes
     copied so far. If it fails, that name does not exist, and the caller copies through the mount.
 
-    ``local_copy``: a plain directory on this host's disk with the files that are ``mounted``, if it has one. It is
-    far quicker to walk, and only for reading. Its inodes, link counts and times are its own. It has every change that
-    was acknowledged before the command ``is_current``, which root runs, if that succeeds.
+    ``local_copy``: a plain directory on this host's disk with the same files as ``mounted``, if the host has one. It
+    is much faster to walk, and only for reading. Its inodes, link counts and times differ from the mount's. If the
+    command ``is_current`` succeeds as root, the copy has every change that was acknowledged before that command.
     """
 
     kind: ClassVar[str] = "shared-folder"
@@ -233,14 +233,14 @@ class SharedFolderTerms(Terms):
 
 
 class MetricsStoreTerms(Terms):
-    """A server that keeps metrics and answers questions about them."""
+    """A server that stores metrics and answers queries on them."""
 
     kind = "metrics-store"
 
 
 @dataclass(frozen=True, slots=True)
 class AlertsTerms(Terms):
-    """A server that tells people of alerts. ``receiver``: the name of those who are told."""
+    """A server that delivers alerts to people. ``receiver``: the name of the group of recipients."""
 
     kind: ClassVar[str] = "alerts"
     receiver: str
@@ -248,7 +248,7 @@ class AlertsTerms(Terms):
 
 @dataclass(frozen=True, slots=True)
 class LogStoreTerms(Terms):
-    """A server that keeps log lines, which are sent to ``path``. ``secret``: the name of the user's password."""
+    """A server that stores log lines, which are sent to ``path``. ``secret``: the name of the user's password."""
 
     kind: ClassVar[str] = "log-store"
     path: str
@@ -260,7 +260,7 @@ class LogStoreTerms(Terms):
 class LogFileTerms(Terms):
     """A file with a JSON object on each line, written by a unit.
 
-    ``time``: the field with the moment. ``text``: how a line reads, with its fields in braces.
+    ``time``: the timestamp field. ``text``: the display format of a line, with field names in braces.
     """
 
     kind: ClassVar[str] = "log-file"

@@ -1,8 +1,8 @@
-"""Thresholds that several components judge by. One that only one component uses is in its `readings.py`."""
+"""Thresholds that several components use. A threshold of a single component is in its `readings.py`."""
 
-# Of its space: `holdfast status` warns from here on, and the alert DiskNearlyFull fires.
+# From this disk usage on, `holdfast status` warns and the alert DiskNearlyFull fires.
 DISK_NEARLY_FULL_PERCENT = 90
-# From here on the shared folder and the edge refuse uploads: they fill all disks at once, which databases need.
+# From here on the shared folder and the edge refuse uploads, which would fill all disks at once and stop databases.
 UPLOADS_REFUSED_PERCENT = 80
 # From here on a repository refuses backups, and old access logs are deleted.
 BACKUPS_REFUSED_PERCENT = 85
@@ -11,5 +11,5 @@ CERTIFICATE_WARN_DAYS = 25
 
 
 def connection_limit(max_connections: int) -> int:
-    """Return how many of a database's connections one of several applications may hold: it leaves a fifth."""
+    """Return the connection limit for one of several applications: four fifths of the database's maximum."""
     return max_connections * 4 // 5

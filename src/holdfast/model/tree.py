@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Tree:
-    """The ``names`` of all files, relative to the source. ``read``: the text of one, "" if it cannot be had.
+    """A source's files. ``names``: their relative paths. ``read`` returns a file's text, or "" if it is unreadable.
 
     ``links``: the symbolic links, which are not among the names.
     """
@@ -16,6 +16,6 @@ class Tree:
     links: tuple[str, ...] = ()
 
     def may_have(self, path: str) -> bool:
-        """Tell whether a file or folder is there, or could be behind a symbolic link."""
-        behind_link = any(f"{path}/".startswith(f"{each}/") for each in self.links)
-        return behind_link or any(f"{each}/".startswith(f"{path}/") for each in (*self.names, *self.links))
+        """Return whether a file or folder exists, or could exist behind a symbolic link."""
+        behind_link = any(f"{path}/".startswith(f"{link}/") for link in self.links)
+        return behind_link or any(f"{name}/".startswith(f"{path}/") for name in (*self.names, *self.links))

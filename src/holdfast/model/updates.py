@@ -1,5 +1,5 @@
 # Written by Holdfast. Changes made here are shown as drift and undone by the next apply.
-"""Updates of packages: the values that the operator's side and the servers share. Servers get this file as it is."""
+"""Package updates: the values that the operator's side and the servers share. Servers get this file verbatim."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -28,21 +28,21 @@ class Update:
 
     @property
     def pinned(self) -> str:
-        """The new version, as apt is asked for it."""
+        """The new version as an argument for apt: ``name=version``."""
         return f"{self.name}={self.new}"
 
 
 def read_updates(lines: Iterable[str]) -> tuple[Update, ...]:
     """Return the changes in the output of `apt-get --simulate`."""
-    return tuple(Update(*found.groups("")) for line in lines if (found := _CHANGE.match(line)))
+    return tuple(Update(*match.groups("")) for line in lines if (match := _CHANGE.match(line)))
 
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What a host is asked to do: install ``pinned`` versions, choose its own (``scheduled``), or go ``back``.
+    """A patch order for a host: install ``pinned`` versions, select updates itself (``scheduled``), or roll ``back``.
 
-    ``run``: the same on all hosts that are patched together. ``timeout_s``: how long a gate waits, and how long an
-    installation may be silent. ``despite``: applications whose health does not count.
+    ``run``: an ID shared by all hosts that are patched together. ``timeout_s``: how long a gate waits, and how long
+    an installation may produce no output. ``despite``: applications whose health is ignored.
     """
 
     run: str
@@ -54,7 +54,7 @@ class Order:
 
 
 class Phase(StrEnum):
-    """How far a turn has come."""
+    """The phase of a host's `Turn`."""
 
     INSTALLING = "installing"
     RESTARTING = "restarting"
@@ -65,12 +65,12 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """One host's part of a run, from its first change on. It is kept on that host's disk.
+    """One host's part of a patch run, from its first change on. It is stored on that host's disk.
 
-    - ``back``: the ``updates`` are undone. ``rebooted``: they took a reboot.
-    - ``excused``: members that were sick before, for which no gate waits; ``MEMBER UNIT`` for only one unit.
-    - ``ailing``: applications that were sick somewhere. They may be degraded anywhere: a broken worker moves.
-    - ``standbys``: by component, how many members its leader could rely on before.
+    - ``back``: the ``updates`` are being rolled back. ``rebooted``: they required a reboot.
+    - ``excused``: members that were already unhealthy, for which no gate waits; ``MEMBER UNIT`` for only one unit.
+    - ``ailing``: applications that were unhealthy on some host. Any host may be degraded: a broken worker moves.
+    - ``standbys``: by component, how many members its leader could rely on before the turn.
     """
 
     run: str = ""
@@ -85,17 +85,17 @@ class Turn:
 
     @property
     def unfinished(self) -> bool:
-        """Whether it is under way or has failed: no other host may begin then."""
+        """Whether the turn is under way or has failed. No other host may begin then."""
         return self.phase is not Phase.DONE
 
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """What patching would do on a host.
+    """The work that patching would do on a host.
 
-    ``held``: packages whose update apt keeps back. ``outdated``: services that run replaced files. ``reboot``: why
-    one is due already, or "". ``last``: its last turn.
-    ``absent``: packages that were asked for by name and are not installed there.
+    ``held``: packages whose update apt holds back. ``outdated``: services that run replaced files. ``reboot``: the
+    reason why a reboot is already due, or "". ``last``: the host's last turn.
+    ``absent``: packages that were requested by name and are not installed on the host.
     """
 
     updates: tuple[Update, ...] = ()

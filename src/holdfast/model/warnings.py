@@ -1,16 +1,16 @@
-"""The codes of warnings. Programs and alert rules go by the code, so the text is free to change."""
+"""Warning codes. Programs and alert rules depend on the code only, so the text is free to change."""
 
 from collections.abc import Iterable, Mapping
 from enum import Enum, unique
 
 PASSWORD_LOGIN = "SSH accepts passwords, which attackers can guess"  # noqa: S105
-# What mends that. sshd takes the first value that it reads, so the file's name sorts first.
+# The remedy for that. sshd uses the first value that it reads, so the file's name sorts first.
 KEYS_ONLY = "write PasswordAuthentication no into /etc/ssh/sshd_config.d/00-keys.conf, then systemctl reload ssh"
 
 
 @unique
 class Code(Enum):
-    """A member's name is the code that users see and route by: never rename one. Its value says what it means."""
+    """Warning codes with their meanings. Users see the names and route alerts by them, so never rename one."""
 
     DISK_NEARLY_FULL = "a disk is running out of space or inodes"
     SSH_PASSWORD_LOGIN = "sshd accepts passwords"  # noqa: S105
@@ -78,7 +78,7 @@ class Code(Enum):
     DATA_QUARANTINED = "damaged files were moved aside, and the service runs without them"
 
 
-# Those of data at risk. Their member serves, so they hold up no gate; but the cluster is not called healthy.
+# Warnings about data at risk. The member still serves, so gates pass, but the cluster is not reported healthy.
 GRAVE = frozenset(
     {
         Code.ACCOUNTS_DRIFT,
@@ -99,9 +99,9 @@ Warnings = Mapping[Code, str]
 
 
 def by_code(warnings: Iterable[Warned]) -> Warnings:
-    """Return the texts by code. Several of one code are joined, and an empty text is no warning."""
+    """Group warning texts by code. Texts with the same code are joined, and empty texts are dropped."""
     texts: dict[Code, list[str]] = {}
     for code, text in warnings:
         if text:
             texts.setdefault(code, []).append(text)
-    return {code: "; ".join(each) for code, each in texts.items()}
+    return {code: "; ".join(code_texts) for code, code_texts in texts.items()}
