@@ -1,6 +1,6 @@
-"""The library of all code that runs on servers. It needs the standard library of Python 3.11+, and a few values of
-`model/` that are shipped with it.
+"""The library shared by all code that runs on servers. It depends only on the standard library of Python 3.11+ and a
+few modules of `model/` that are shipped with it.
 
-It travels with each request (`runner/agent.py`), lies on every host for the programs of components
-(`model/programs.py`), and serves the operator's computer too.
+It is sent with each request (`runner/agent.py`), installed on every host for the programs of components
+(`model/programs.py`), and also used on the operator's computer.
 """

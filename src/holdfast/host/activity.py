@@ -1,4 +1,4 @@
-"""What processes have done so far, by the kernel's counters, and whether that is work or only waiting."""
+"""Measure the activity of processes from the kernel's counters, to distinguish work from waiting."""
 
 import os
 import time
@@ -11,10 +11,10 @@ PROC = Path("/proc")
 
 
 class Activity(NamedTuple):
-    """Totals of some processes. All but ``wakeups`` include the children that they have waited for.
+    """Cumulative counters of a set of processes. All except ``wakeups`` include their reaped children.
 
-    ``written_bytes``: to files, pipes and sockets. ``disk_bytes``: from and to disks. ``wakeups``: the only sign of
-    a walk through a network file system, where each file is a round trip.
+    ``written_bytes`` counts writes to files, pipes and sockets; ``disk_bytes`` counts disk reads and writes.
+    ``wakeups`` is the only sign of a walk through a network file system, where each file is a round trip.
     """
 
     written_bytes: float = 0
@@ -23,15 +23,15 @@ class Activity(NamedTuple):
     wakeups: float = 0
 
 
-# For each second. A program that polls several times a second stays below all of these.
+# Rates per second. A program that polls several times a second stays below all of them.
 MIN_RATES = Activity(written_bytes=10_000, disk_bytes=64_000, processor_s=0.1, wakeups=50)
 
 
 class Stall(NamedTuple):
-    """A limit in the place of a timeout: a command may run until it has done no work for ``seconds``.
+    """An alternative to a timeout: a command may run until it has done no work for ``seconds``.
 
-    Its work is that of its process tree, and of the systemd ``unit`` that it waits for, if any. So this does not
-    suit a client whose statement a database server executes, nor one that waits for a lock.
+    Work is measured in its process tree and in the systemd ``unit`` that it waits for, if any. This is unsuitable
+    for a client that waits for a lock, or for a database server to execute its statement.
     """
 
     seconds: float
@@ -43,7 +43,7 @@ DATA_STALL = Stall(3600.0)
 
 
 class StallWatch:
-    """Tells whether a process tree has stalled. ``interval_s``: how often it wants to be asked."""
+    """Detects when a process tree has stalled. Call `has_stalled` every ``interval_s`` seconds."""
 
     def __init__(self, pid: int, stall: Stall) -> None:
         self._pid, self._stall = pid, stall
@@ -57,7 +57,7 @@ class StallWatch:
         if any(new - old > rate * idle_s for new, old, rate in zip(activity, self._mark, MIN_RATES, strict=True)):
             self._mark, self._marked_s = activity, now_s
             return False
-        # A process that ends may take its counts along.
+        # The totals can drop when a process exits.
         self._mark = Activity(*map(min, self._mark, activity))
         return idle_s >= self._stall.seconds
 
@@ -79,7 +79,7 @@ def process_tree(pid: int) -> list[int]:
 
 
 def unit_processes(units: Iterable[str]) -> list[int]:
-    """Return the processes of some systemd units. A service may be named without its suffix."""
+    """Return the process IDs in the given systemd units. The ``.service`` suffix is optional."""
     names = {name for unit in units for name in (unit, f"{unit}.service")}
     pids = []
     for folder in PROC.glob("[0-9]*"):
@@ -90,12 +90,12 @@ def unit_processes(units: Iterable[str]) -> list[int]:
 
 
 def disk_bytes_of(units: Iterable[str]) -> int:
-    """Return how much the running processes of some units have read from disks and written to them."""
+    """Return the bytes that the units' running processes have read from and written to disks."""
     return int(activity_of(unit_processes(units)).disk_bytes)
 
 
 def activity_of(pids: Iterable[int]) -> Activity:
-    """Return the totals of some processes. Counters that are gone, or may not be read, count as 0."""
+    """Return the summed counters of the processes. Missing or unreadable counters count as 0."""
     written_bytes = disk_bytes = ticks = wakeups = 0
     for folder in (PROC / str(pid) for pid in pids):
         with suppress(OSError):
@@ -110,7 +110,7 @@ def activity_of(pids: Iterable[int]) -> Activity:
 
 
 def _stat_fields(folder: Path) -> list[bytes]:
-    """Return the fields of proc_pid_stat(5) after the name, which may hold anything."""
+    """Return the fields of proc_pid_stat(5) after the process name, which may contain any character."""
     return (folder / "stat").read_bytes().rpartition(b")")[2].split()
 
 

@@ -1,8 +1,8 @@
-"""The one way to run a command: with a timeout, at which it is killed with all that it has started.
+"""The only way to run a command: with a timeout, at which the command and its descendants are killed.
 
-`run` returns how a command ended, `output` insists on success, `pipe` joins two, and `started` is for a command that
-is read or fed while it runs. A command reads nothing from our standard input unless it is told to.
-A command whose run time grows with the data gets a `Stall` in the place of its timeout.
+`run` returns the result, `output` requires success, `pipe` connects two commands, and `started` is for reading from
+or writing to a running command. By default a command does not inherit the caller's stdin.
+A command whose run time grows with the data takes a `Stall` instead of a timeout.
 """
 
 import math
@@ -24,17 +24,17 @@ from holdfast.host.errors import Failed, TimedOut
 # The exit codes of timeout(1) and of the shell.
 TIMED_OUT, NOT_FOUND = 124, 127
 PIPE, DEVNULL, STDOUT = subprocess.PIPE, subprocess.DEVNULL, subprocess.STDOUT
-# Python starts within this time on a server of usual speed, with room to spare.
+# A generous bound on Python's startup time on a server of normal speed.
 USUAL_START_S = 0.05
-# A timeout is stretched this many times at the most: every wait has an end.
+# The largest factor by which a timeout is stretched, so that every wait ends.
 MAX_SLOWNESS = 20.0
-# A process that hangs on a dead disk or mount does not even end by SIGKILL.
+# A process that hangs on a dead disk or mount survives even SIGKILL.
 REAP_TIMEOUT_S = 2.0
 
 Argv = Sequence[str | Path]
-# Seconds in all, or seconds without work.
+# Total seconds, or seconds without progress.
 Limit = float | Stall
-# One of `PIPE`, `DEVNULL` and `STDOUT`, an open file, or None for our own stream.
+# One of `PIPE`, `DEVNULL` and `STDOUT`, an open file, or None to inherit the caller's stream.
 Stream = int | IO[Any] | None
 
 
@@ -51,7 +51,7 @@ class Options(TypedDict, total=False):
 
 
 class Result(NamedTuple):
-    """How a command ended, and what was captured of its output."""
+    """The exit code and captured output of a command."""
 
     program: str
     exit_code: int
@@ -60,23 +60,23 @@ class Result(NamedTuple):
 
     @property
     def ok(self) -> bool:
-        """Whether it succeeded."""
+        """Whether the command succeeded."""
         return self.exit_code == 0
 
     @property
     def timed_out(self) -> bool:
-        """Whether it was killed at its timeout, so that it has answered nothing."""
+        """Whether the command was killed at its timeout, so that the result is not an answer."""
         return self.exit_code == TIMED_OUT
 
     @property
     def failure(self) -> str:
-        """How it failed, in one line. Arguments are left out: they may be SQL, or a stranger's text."""
-        last = " / ".join((self.stderr.strip() or self.stdout.strip()).splitlines()[-6:])
-        return f"{self.program}: exit code {self.exit_code}" + (f": {last}" if last else "")
+        """A one-line description of the failure. It omits the arguments, which may be SQL or untrusted text."""
+        last_lines = " / ".join((self.stderr.strip() or self.stdout.strip()).splitlines()[-6:])
+        return f"{self.program}: exit code {self.exit_code}" + (f": {last_lines}" if last_lines else "")
 
     def as_text(self) -> "Result":
-        """Return it with all lines ending as on Unix. Readers of probes expect that, also of HTTP headers."""
-        stdout, stderr = (each.replace("\r\n", "\n").replace("\r", "\n") for each in (self.stdout, self.stderr))
+        """Return a copy with Unix line endings. Readers of probes expect them, even in HTTP headers."""
+        stdout, stderr = (text.replace("\r\n", "\n").replace("\r", "\n") for text in (self.stdout, self.stderr))
         return self._replace(stdout=stdout, stderr=stderr)
 
     def checked(self) -> str:
@@ -95,10 +95,10 @@ def run(
     on_start: Callable[[int], None] | None = None,
     **options: Unpack[Options],
 ) -> Result:
-    """Run a command. Raises nothing: the exit code is `TIMED_OUT` at the timeout, `NOT_FOUND` if it cannot start.
+    """Run a command. Never raises: the exit code is `TIMED_OUT` at the timeout, `NOT_FOUND` if it cannot start.
 
-    ``feed``: its standard input. ``stretch``: the timeout is meant for a server of usual speed, and grows with the
-    `slowness` of this one. ``on_start``: is called with its process id.
+    ``feed`` is written to its stdin. With ``stretch``, the timeout assumes a server of normal speed and is multiplied
+    by this server's `slowness`. ``on_start`` is called with the process ID.
     """
     if feed is not None:
         options["stdin"] = PIPE
@@ -120,9 +120,9 @@ def output(argv: Argv, timeout_s: Limit, *, feed: str | bytes | None = None, **o
     return run(argv, timeout_s, feed=feed, **options).checked()
 
 
-def systemctl(*words: str, timeout_s: float = 60.0) -> Result:
+def systemctl(*arguments: str, timeout_s: float = 60.0) -> Result:
     """Run systemctl. A ``start`` or ``stop`` waits for its unit: pass a timeout above that of the unit."""
-    return run(("systemctl", *words), timeout_s)
+    return run(("systemctl", *arguments), timeout_s)
 
 
 @contextmanager
@@ -141,44 +141,46 @@ def started(argv: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Iterato
 
 
 def pipe(source: Argv, sink: Argv, timeout_s: Limit, **options: Unpack[Options]) -> Result:
-    """Run ``source | sink``, and return how the sink ended, or the source if it failed by itself.
+    """Run ``source | sink``, and return the sink's result, or the source's if only the source failed.
 
-    ``env`` and ``cwd`` are for both. Raises TimedOut, and OSError if the source cannot start.
+    ``env`` and ``cwd`` apply to both. Raises TimedOut, and OSError if the source cannot start.
     """
-    # In memory: that works on a full disk, and spares every probe the import of tempfile.
-    with os.fdopen(os.memfd_create("stderr"), "w+b") as errors:
-        with started(source, timeout_s, stderr=errors, env=options.get("env"), cwd=options.get("cwd")) as first:
-            assert first.stdout
-            options["stdin"] = first.stdout
-            last = run(sink, timeout_s, **options)
-            # Else a source whose sink has ended would write into the pipe forever.
-            first.stdout.close()
-            code = first.wait()
-        errors.seek(0)
-        said = Result(Path(source[0]).name, code, stderr=_text(errors.read()))
-    if last.ok:
-        return last if said.ok else said
+    # An in-memory file works on a full disk, and saves every probe from importing tempfile.
+    with os.fdopen(os.memfd_create("stderr"), "w+b") as stderr_file:
+        with started(
+            source, timeout_s, stderr=stderr_file, env=options.get("env"), cwd=options.get("cwd")
+        ) as producer:
+            assert producer.stdout
+            options["stdin"] = producer.stdout
+            sink_result = run(sink, timeout_s, **options)
+            # Otherwise the source would block on the pipe forever once the sink has exited.
+            producer.stdout.close()
+            exit_code = producer.wait()
+        stderr_file.seek(0)
+        source_result = Result(Path(source[0]).name, exit_code, stderr=_text(stderr_file.read()))
+    if sink_result.ok:
+        return sink_result if source_result.ok else source_result
     # Either may be the cause of the other's failure.
-    return last._replace(stderr=said.stderr + last.stderr) if code > 0 else last
+    return sink_result._replace(stderr=source_result.stderr + sink_result.stderr) if exit_code > 0 else sink_result
 
 
 def become(user: str) -> None:
-    """Give up root for good, and go on as a user with that user's groups. Does nothing unless we are root."""
+    """Permanently drop root privileges, switching to a user and its groups. Does nothing unless running as root."""
     if os.geteuid() == 0:
-        found = pwd.getpwnam(user)
-        os.initgroups(user, found.pw_gid)
-        os.setgid(found.pw_gid)
-        os.setuid(found.pw_uid)
+        account = pwd.getpwnam(user)
+        os.initgroups(user, account.pw_gid)
+        os.setgid(account.pw_gid)
+        os.setuid(account.pw_uid)
 
 
 def slowness() -> float:
-    """Return how many times longer than usual things take here just now, from 1 to `MAX_SLOWNESS`.
+    """Return how many times slower than normal this host currently is, from 1 to `MAX_SLOWNESS`.
 
-    By the start of a program, not by the load: that says nothing of an emulated or throttled processor.
+    Times a program's startup, because the load average does not reveal an emulated or throttled processor.
     """
-    begun = time.monotonic()
+    started_s = time.monotonic()
     run((sys.executable, "-I", "-S", "-c", ""), MAX_SLOWNESS * USUAL_START_S)
-    return min(max((time.monotonic() - begun) / USUAL_START_S, 1.0), MAX_SLOWNESS)
+    return min(max((time.monotonic() - started_s) / USUAL_START_S, 1.0), MAX_SLOWNESS)
 
 
 def _spawn(argv: Argv, options: Options) -> "subprocess.Popen[bytes]":
@@ -189,12 +191,12 @@ def _spawn(argv: Argv, options: Options) -> "subprocess.Popen[bytes]":
 def _collect(
     process: "subprocess.Popen[bytes]", argv: Argv, timeout_s: float, feed: bytes | None, stretch: bool
 ) -> Result:
-    program, begun, waited_s, limit_s = Path(argv[0]).name, time.monotonic(), 0.0, timeout_s
+    program, started_s, waited_s, limit_s = Path(argv[0]).name, time.monotonic(), 0.0, timeout_s
     while waited_s < limit_s:
         try:
             stdout, stderr = process.communicate(feed, limit_s - waited_s if math.isfinite(limit_s) else None)
         except subprocess.TimeoutExpired:
-            feed, waited_s = None, time.monotonic() - begun
+            feed, waited_s = None, time.monotonic() - started_s
             limit_s = max(limit_s, timeout_s * slowness()) if stretch else limit_s
         else:
             return Result(program, process.returncode, _text(stdout), _text(stderr))
@@ -226,7 +228,7 @@ def _feed(stream: IO[bytes], data: bytes) -> None:
 
 @contextmanager
 def _limited(process: "subprocess.Popen[bytes]", limit: Limit) -> Iterator[threading.Event]:
-    """Kill a command at its limit while the block runs; yield the event that says so."""
+    """Kill a command that reaches its limit while the block runs; yield an event that is set in that case."""
     ended, expired = threading.Event(), threading.Event()
 
     def enforce() -> None:
@@ -273,7 +275,7 @@ def _reaped(process: "subprocess.Popen[bytes]") -> Iterator[None]:
 def _kill(process: "subprocess.Popen[bytes]") -> None:
     """Kill a command, its descendants, and its process group if it leads one.
 
-    It gets no group of its own by default: whoever kills our group must reach it too.
+    By default a command stays in the caller's process group, so that killing that group kills the command too.
     """
     for pid in (*process_tree(process.pid), -process.pid):
         with suppress(ProcessLookupError, PermissionError):

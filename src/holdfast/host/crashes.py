@@ -1,7 +1,7 @@
-"""Whether an engine gave up by itself, as evidence for a repair.
+"""Detect whether an engine exited with an error by itself, as evidence for a repair.
 
-Engines repeat their clients' text in their logs, so a log line proves nothing. An exit status does: systemd records
-it, and journald takes the sender of a record (``_PID``) from the kernel. The output only narrows down the cause.
+Engines log text from their clients, so a log line proves nothing. An exit status does: systemd records it, and
+journald takes the sender of a record (``_PID``) from the kernel. The output only narrows down the cause.
 """
 
 import json
@@ -10,7 +10,7 @@ from typing import Any
 
 from holdfast.host import commands
 
-# Output from before that has nothing to do with the exit.
+# Output from more than this many seconds before the exit is unrelated to it.
 LAST_OUTPUT_S = 5
 JOURNAL_TIMEOUT_S = 120.0
 MAX_RECORDS = 1000
@@ -20,7 +20,7 @@ def read_fatal_output(unit: str, since_s: float = 0.0) -> list[str]:
     """Return the last lines of a unit's previous run, if its main process exited with an error.
 
     Returns no lines if it was stopped or killed, ended before this boot or before the Unix time ``since_s``, or if
-    the journal cannot tell. To be called from the unit's ExecStartPre. Raises TimedOut.
+    the journal has no record. Call this from the unit's ExecStartPre. Raises TimedOut.
     """
     current_run = os.environ.get("INVOCATION_ID")
     events = _read_journal(since_s, "_PID=1", f"UNIT={unit}")

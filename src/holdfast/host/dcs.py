@@ -1,7 +1,6 @@
-"""The client of the dcs.
+"""A client for the JSON gateway of the dcs.
 
-The dcs is spoken to through its JSON gateway. How long an answer may take, and how often members are asked, is each
-program's own affair: a lease that runs out cannot wait, a restore can.
+Each program chooses its own timeout and number of attempts: an expiring lease cannot wait, but a restore can.
 """
 
 import http.client
@@ -17,20 +16,20 @@ Data = dict[str, Any]
 
 
 class DcsError(Exception):
-    """No member of the dcs gave an answer; the message says why."""
+    """No member of the dcs answered; the message gives the reasons."""
 
 
 def ask_once(endpoint: str, path: str, body: Data, context: ssl.SSLContext, timeout_s: float) -> Any:
-    """Ask one member by a connection of its own. Raises what `TROUBLE` holds."""
+    """Send one request to one member over a new connection. Raises one of `TROUBLE`."""
     with closing(connect(endpoint, context, timeout_s)) as connection:
         return ask(connection, "POST", path, body)
 
 
 class Gateway:
-    """The members of a dcs, asked in turn: one that gave no answer is asked last from then on. For one thread.
+    """A client that tries the dcs members in turn, moving one that fails to the end of the list. Not thread-safe.
 
-    ``endpoints``: host:port, the nearest first. ``path``: where the gateway begins. ``context``: called for each
-    connection, so that it may read certificates again. ``stays``: a connection is kept for the next question.
+    ``endpoints`` are host:port, nearest first. ``path`` is the gateway's URL prefix. ``context`` is called for each
+    connection, so it can reload certificates. With ``stays``, the connection is kept open between requests.
     """
 
     def __init__(
@@ -47,31 +46,31 @@ class Gateway:
         self._connection: http.client.HTTPSConnection | None = None
 
     def post(self, path: str, body: Data, tries: int = 0) -> Data:
-        """Return what a member answers, the first that does of so many (0: of all). Raises DcsError."""
-        said: dict[str, str] = {}
+        """Return the first response from up to ``tries`` attempts (0: one for each member). Raises DcsError."""
+        errors: dict[str, str] = {}
         for _ in range(tries or len(self.endpoints)):
             try:
                 return self._post(path, body)
             except TROUBLE as error:
-                said[self.endpoints[0]] = str(error) or repr(error)
+                errors[self.endpoints[0]] = str(error) or repr(error)
                 self.leave()
-        why = "; ".join(f"{endpoint}: {each}" for endpoint, each in sorted(said.items()))
-        raise DcsError(f"the dcs does not answer: {why}")
+        reasons = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in sorted(errors.items()))
+        raise DcsError(f"the dcs does not answer: {reasons}")
 
     def leave(self) -> None:
-        """Begin with the next member from now on."""
+        """Close the connection and move the current member to the end of the list."""
         self._hang_up()
         self.endpoints.append(self.endpoints.pop(0))
 
     def _post(self, path: str, body: Data) -> Data:
         if self._connection is None:
             self._connection = connect(self.endpoints[0], self.context(), self.timeout_s)
-        found = ask(self._connection, "POST", self.path + path, body)
+        response = ask(self._connection, "POST", self.path + path, body)
         if not self.stays:
             self._hang_up()
-        if not isinstance(found, dict):
+        if not isinstance(response, dict):
             raise ValueError("no object")
-        return found
+        return response
 
     def _hang_up(self) -> None:
         if self._connection:
@@ -80,10 +79,10 @@ class Gateway:
 
 
 def encoded(text: str) -> str:
-    """Return a key or a value as the gateway has it."""
+    """Encode a key or value as base64 for the gateway."""
     return b64encode(text.encode()).decode()
 
 
 def decoded(text: str) -> str:
-    """Return what stands in a key or a value of the gateway."""
+    """Decode a base64 key or value from the gateway."""
     return b64decode(text).decode()

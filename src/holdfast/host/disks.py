@@ -1,4 +1,4 @@
-"""The disk of a folder: how full it is, and whether it still takes writes."""
+"""Check how full a folder's disk is, and whether it still accepts writes."""
 
 import errno
 import math
@@ -19,89 +19,89 @@ from holdfast.host.waiting import FOREVER, polls
 from holdfast.model.thresholds import BACKUPS_REFUSED_PERCENT, UPLOADS_REFUSED_PERCENT
 
 MIB = 2**20
-# With less than the first a database is about to get stuck. It starts only with the second, so that it does not flap.
+# Below FULL_MIB of free space a database is about to get stuck. It starts only with ROOM_MIB, to avoid flapping.
 # (A dcs member that dies of a full disk frees 61 MiB.)
 FULL_MIB, ROOM_MIB = 16, 128
 FULL_INODES = 100
-# A small write is flushed this often. It is quick if that takes less than a second.
+# A small write is flushed every WRITE_EVERY_S, and counts as quick if it takes less than QUICK_S.
 WRITE_EVERY_S, QUICK_S = 2.0, 1.0
-# Without a quick write for the first time, a disk is in doubt; after the second, it is stalled. (A rotating disk
-# under a drill's load has pauses of 3 s.)
+# Without a quick write, a disk is suspect after DOUBT_S and stalled after STALLED_S. (A rotating disk under a drill's
+# load has pauses of 3 s.)
 DOUBT_S, STALLED_S = 4.0, 7.0
-# No look counts for more: a machine that was paused must not blame its disk.
+# The most that one tick adds, so that a paused machine is not mistaken for a slow disk.
 SLICE_S = 1.0
-# How often the disk of a repository is looked at while a backup runs.
+# How often a repository's disk is checked while a backup runs.
 WATCH_S = 0.5
 NO_BACKUPS = f"its disk is over {BACKUPS_REFUSED_PERCENT} % full, and the rest is kept for databases: make room there"
 
 
 class NoRoom(Failed):
-    """A backup was refused or cut off, so that it would not fill a disk."""
+    """A backup was refused or interrupted to keep it from filling a disk."""
 
 
 def used_percent(folder: Path) -> float:
     """Return how much of a folder's disk is used, as df(1) counts it. Raises OSError."""
-    found = os.statvfs(_existing(folder))
-    used = found.f_blocks - found.f_bfree
-    return 100 * used / max(1, used + found.f_bavail)
+    stats = os.statvfs(_existing(folder))
+    used_blocks = stats.f_blocks - stats.f_bfree
+    return 100 * used_blocks / max(1, used_blocks + stats.f_bavail)
 
 
 def lacks_room(folder: Path, least_mib: int = ROOM_MIB) -> str:
-    """Say that a folder's disk is full; "" if users other than root can write so much to it. Raises OSError."""
-    found = os.statvfs(_existing(folder))
-    if (left_mib := found.f_bavail * found.f_frsize // MIB) < least_mib:
-        return f"its disk is full: {left_mib} MB are left"
+    """Return a message if a folder's disk is too full for non-root users to write, else "". Raises OSError."""
+    stats = os.statvfs(_existing(folder))
+    if (free_mib := stats.f_bavail * stats.f_frsize // MIB) < least_mib:
+        return f"its disk is full: {free_mib} MB are left"
     # Some file systems count no inodes.
-    return "its disk is full: no inodes are left" if found.f_files and found.f_favail < FULL_INODES else ""
+    return "its disk is full: no inodes are left" if stats.f_files and stats.f_favail < FULL_INODES else ""
 
 
 def refuses_backups(folder: Path, from_percent: float = BACKUPS_REFUSED_PERCENT) -> str:
-    """Say why a folder takes no backups; "" if it does. Raises OSError."""
+    """Return the reason why a folder accepts no backups, or "" if it does. Raises OSError."""
     return NO_BACKUPS if used_percent(folder) >= from_percent else ""
 
 
 def refuses_copy(folder: Path, size_bytes: int = 0) -> str:
-    """Say why a folder takes no copy of that size; "" if it does. Raises OSError."""
-    found = os.statvfs(_existing(folder))
-    used = found.f_blocks - found.f_bfree
-    room_bytes = ((used + found.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used) * found.f_frsize
-    if size_bytes < room_bytes:
+    """Return the reason why a copy of this size does not fit in a folder, or "" if it does. Raises OSError."""
+    stats = os.statvfs(_existing(folder))
+    used_blocks = stats.f_blocks - stats.f_bfree
+    available_bytes = ((used_blocks + stats.f_bavail) * UPLOADS_REFUSED_PERCENT // 100 - used_blocks) * stats.f_frsize
+    if size_bytes < available_bytes:
         return ""
-    lacking = f"{(size_bytes - room_bytes) // MIB + 1:,} MB"
-    return f"the disk lacks {lacking} for the copy: all over {UPLOADS_REFUSED_PERCENT} % is kept for production"
+    shortfall = f"{(size_bytes - available_bytes) // MIB + 1:,} MB"
+    return f"the disk lacks {shortfall} for the copy: all over {UPLOADS_REFUSED_PERCENT} % is kept for production"
 
 
 def run_backup(
     argv: commands.Argv, timeout_s: commands.Limit, refusal: Callable[[], str], **options: Unpack[commands.Options]
 ) -> commands.Result:
-    """Run a command as `commands.run` does, and interrupt it as soon as there is a ``refusal``. Raises NoRoom."""
-    ended, why = threading.Event(), refusal()
+    """Run a command as `commands.run` does, but stop it as soon as ``refusal`` returns a reason. Raises NoRoom."""
+    ended, reason = threading.Event(), refusal()
 
     def watch(pid: int) -> None:
-        nonlocal why
+        nonlocal reason
         while not ended.wait(WATCH_S):
-            if (found := refusal()) and not ended.is_set():
-                why = found
+            if (new_reason := refusal()) and not ended.is_set():
+                reason = new_reason
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)
                 return
 
-    if not why:
+    if not reason:
         result = commands.run(argv, timeout_s, on_start=lambda pid: background(watch, pid), **options)
         ended.set()
-        if result.ok or not why:
+        if result.ok or not reason:
             return result
-    raise NoRoom(why)
+    raise NoRoom(reason)
 
 
 def _existing(folder: Path) -> Path:
-    return next(each for each in (folder, *folder.parents) if each.exists())
+    return next(path for path in (folder, *folder.parents) if path.exists())
 
 
 class DiskMonitor:
-    """Flushes a small write every few seconds, in a thread of its own: a disk that hangs holds that thread for ever.
+    """Flushes a small write every few seconds, in a separate thread because a hung disk blocks it forever.
 
-    Its owner calls `tick` at least once a second.
+    The owner must call `tick` at least once a second.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -110,7 +110,7 @@ class DiskMonitor:
         self.slow_for_s = 0.0
 
     def start(self) -> None:
-        """Begin to write."""
+        """Start the writer thread."""
         background(self._write)
 
     def tick(self, now_s: float) -> None:
@@ -119,7 +119,7 @@ class DiskMonitor:
         self._ticked_s = now_s
 
     def fault(self, after_s: float = STALLED_S) -> str:
-        """Say what is wrong with the disk: it is full, or has been slow for so long. "" for nothing."""
+        """Return a message if the disk is full, failing, or has been slow for ``after_s``; else ""."""
         if self.slow_for_s >= after_s:
             return f"its disk has not flushed a small write in time for {self.slow_for_s:.0f} s"
         try:
@@ -128,21 +128,21 @@ class DiskMonitor:
             return f"its disk fails: {error.strerror}"
 
     def _write(self) -> None:
-        # A disk that is full has no room for the file, and one that has failed takes no write: then it is made again.
+        # A full disk has no space for the file, and a failed disk rejects writes. In both cases, recreate the file.
         for _ in polls(FOREVER, WRITE_EVERY_S):
             try:
                 with tempfile.TemporaryFile(dir=_existing(self._folder), buffering=0) as file:
                     self._overwrite(file.fileno())
             except OSError as error:
-                # A refusal says nothing of its speed; an I/O error counts as no write.
+                # An I/O error counts as a missed write; other errors do not indicate a slow disk.
                 if error.errno not in (errno.EIO, errno.EROFS):
                     self.slow_for_s = 0.0
 
     def _overwrite(self, descriptor: int) -> None:
-        # In place, so that it waits for the disk alone and not for the journal of the file system.
+        # Overwrite in place, so that the flush waits only for the disk and not for the file system's journal.
         for _ in polls(FOREVER, WRITE_EVERY_S):
-            begun_s = time.monotonic()
+            started_s = time.monotonic()
             os.pwrite(descriptor, os.urandom(4096), 0)
             os.fdatasync(descriptor)
-            if time.monotonic() - begun_s < QUICK_S:
+            if time.monotonic() - started_s < QUICK_S:
                 self.slow_for_s = 0.0

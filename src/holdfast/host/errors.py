@@ -1,9 +1,9 @@
-"""How code on a server says that it cannot go on."""
+"""The exceptions raised by code that runs on servers."""
 
 
 class Failed(Exception):
-    """An operation failed; the message says why."""
+    """An operation failed; the message gives the reason."""
 
 
 class TimedOut(Failed):
-    """A command, a wait or a lock reached its timeout. That is no answer: what was asked is still unknown."""
+    """A command, a wait or a lock timed out. This is not an answer: the outcome is still unknown."""

@@ -1,10 +1,10 @@
-"""Commands of the user that are given a key, such as the token of a provider."""
+"""Support for user-defined commands that receive a key, such as a provider's token."""
 
 import re
 
 
 def last_words(output: str, key: str) -> str:
-    """Return the last line of an output, without any long word of the key file."""
-    for word in re.findall(r"[\w+/.-]{12,}", key):
-        output = output.replace(word, "***")
+    """Return the last line of a command's output, with every long token from the key file masked."""
+    for token in re.findall(r"[\w+/.-]{12,}", key):
+        output = output.replace(token, "***")
     return output.strip().rpartition("\n")[2][:300]

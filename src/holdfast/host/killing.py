@@ -1,7 +1,7 @@
-"""The end of the database's process and of all that it started.
+"""Kill the database's main process and all its children.
 
-Its children are sessions that go on without it: they keep its shared memory, and while one of them lives, no new
-process of the database starts on these data. A child that is stopped, too, would live for ever.
+The children are sessions that outlive the main process. They hold its shared memory, and while any of them lives, no
+new database process can start on the same data. A child that is itself suspended would live forever.
 """
 
 import os
@@ -13,40 +13,40 @@ from pathlib import Path
 
 from holdfast.host.waiting import holds_within
 
-# A process that runs is stopped at once; one that waits for its disk is not waited for.
+# A running process stops at once. One that is blocked on its disk is not waited for.
 STOP_S, END_S = 0.3, 5.0
 
 
 def held(pid: int) -> str:
-    """Return who holds a process on purpose (a debugger), in words; "" for nobody."""
+    """Return a message if a debugger is attached to the process, else ""."""
     tracer = _field(pid, "TracerPid:")
     return f"a debugger (process {tracer}) holds it" if tracer not in ("", "0") else ""
 
 
-def end(pid: int, file: Path, wait_s: float = END_S) -> str:
-    """Kill the process that works in the folder of its pid file, and its children. Returns what came of it."""
+def end(pid: int, pid_file: Path, wait_s: float = END_S) -> str:
+    """Kill a process and its children if it runs in the folder of its pid file. Returns a report of the outcome."""
     try:
-        chief = os.pidfd_open(pid)
+        main_pidfd = os.pidfd_open(pid)
     except OSError as error:
         return f"process {pid} had ended by itself ({error})"
-    held_by = {pid: chief}
+    pidfds = {pid: main_pidfd}
     try:
-        if not works_in(pid, file.parent):
+        if not works_in(pid, pid_file.parent):
             return f"process {pid} is not the database's any more: nothing was killed"
-        _halt(pid, chief)
-        held_by |= _children(pid)
-        for each in held_by.values():
-            _send(each, signal.SIGKILL)
-        left = _wait(held_by, wait_s)
+        _halt(pid, main_pidfd)
+        pidfds |= _children(pid)
+        for pidfd in pidfds.values():
+            _send(pidfd, signal.SIGKILL)
+        survivors = _wait(pidfds, wait_s)
     finally:
-        for each in held_by.values():
-            os.close(each)
-    done = f"process {pid} and {len(held_by) - 1} that it had started were killed"
-    return f"{done}; still there: {', '.join(map(str, left))}" if left else done
+        for pidfd in pidfds.values():
+            os.close(pidfd)
+    summary = f"process {pid} and {len(pidfds) - 1} that it had started were killed"
+    return f"{summary}; still there: {', '.join(map(str, survivors))}" if survivors else summary
 
 
 def works_in(pid: int, folder: Path) -> bool:
-    """Return whether a process has a folder as its own, as the database has that of its data."""
+    """Return whether a process has ``folder`` as its working directory, as a database has its data directory."""
     try:
         return Path(f"/proc/{pid}/cwd").samefile(folder)
     except OSError:
@@ -54,14 +54,14 @@ def works_in(pid: int, folder: Path) -> bool:
 
 
 def _halt(pid: int, pidfd: int) -> None:
-    """Stop a process, so that it starts no other while its children are counted."""
+    """Suspend a process, so that it cannot fork while its children are listed."""
     _send(pidfd, signal.SIGSTOP)
     holds_within(lambda: _field(pid, "State:")[:1] in ("T", "t", "Z", ""), STOP_S, interval_s=0.002)
 
 
 def _children(pid: int) -> dict[int, int]:
-    """Return the children of a process, each with a descriptor that no other process can take over."""
-    found = {}
+    """Return pid → pidfd for the children of a process. Unlike a pid, a pidfd cannot pass to another process."""
+    children = {}
     for folder in Path("/proc").iterdir():
         if folder.name.isdigit() and parent(int(folder.name)) == pid:
             try:
@@ -69,14 +69,14 @@ def _children(pid: int) -> dict[int, int]:
             except OSError:
                 continue
             if parent(int(folder.name)) == pid:
-                found[int(folder.name)] = pidfd
+                children[int(folder.name)] = pidfd
             else:
                 os.close(pidfd)
-    return found
+    return children
 
 
 def parent(pid: int) -> int:
-    """Return the parent of a process, 0 when it is gone."""
+    """Return the parent's pid, or 0 if the process is gone."""
     return int(_field(pid, "PPid:") or 0)
 
 
@@ -88,18 +88,18 @@ def _field(pid: int, name: str) -> str:
     return next((line.split()[1] for line in lines if line.startswith(name)), "")
 
 
-def _send(pidfd: int, what: signal.Signals) -> None:
+def _send(pidfd: int, signal_number: signal.Signals) -> None:
     with suppress(ProcessLookupError):
-        signal.pidfd_send_signal(pidfd, what)
+        signal.pidfd_send_signal(pidfd, signal_number)
 
 
 def _wait(processes: dict[int, int], wait_s: float) -> list[int]:
-    """Wait for the end of processes; return those that are still there when time is up."""
-    until, left = time.monotonic() + wait_s, dict(processes)
-    while left and (rest_s := until - time.monotonic()) > 0:
+    """Wait for processes to exit; return the pids that are still alive after ``wait_s``."""
+    deadline, survivors = time.monotonic() + wait_s, dict(processes)
+    while survivors and (remaining_s := deadline - time.monotonic()) > 0:
         poll = select.poll()
-        for pidfd in left.values():
+        for pidfd in survivors.values():
             poll.register(pidfd, select.POLLIN)
-        ended = {fd for fd, _ in poll.poll(1000 * rest_s)}
-        left = {pid: pidfd for pid, pidfd in left.items() if pidfd not in ended}
-    return sorted(left)
+        ended = {fd for fd, _ in poll.poll(1000 * remaining_s)}
+        survivors = {pid: pidfd for pid, pidfd in survivors.items() if pidfd not in ended}
+    return sorted(survivors)

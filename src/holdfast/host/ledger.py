@@ -1,4 +1,4 @@
-"""The ledger of a server: which files and units are Holdfast's, and which restarts an apply still owes."""
+"""The ledger of a server: the files and units that belong to Holdfast, and the restarts that are still pending."""
 
 import hashlib
 import json
@@ -8,14 +8,14 @@ from typing import Any, NotRequired, TypedDict, cast
 from holdfast.host.files import digest_of, hard_link, replace
 
 LEDGER = Path("/var/lib/holdfast/ledger.json")
-# Whoever changes this server holds it. An operator writes into it who they are.
+# Held by any process that changes this server. An operator writes their identity into it.
 APPLY_LOCK = Path("/run/holdfast-apply.lock")
-# Beside the ledger: its previous version, and the names of our units for `/usr/sbin/policy-rc.d`, one a line.
+# Files beside the ledger: its previous version, and Holdfast's unit names for `/usr/sbin/policy-rc.d`, one per line.
 BEFORE, UNITS = "ledger-before.json", "units"
 
 
 class Entry(TypedDict):
-    """A file or link as we wrote it. ``part``: how to write it again, if it holds a certificate."""
+    """A file or link as Holdfast wrote it. ``part`` is stored for a file with a certificate, to rewrite it."""
 
     member: str
     sha256: str
@@ -23,7 +23,7 @@ class Entry(TypedDict):
 
 
 class Ledger(TypedDict):
-    """Plain JSON and no record: every look reads it, and hands it to the operator's side as it is."""
+    """Plain JSON rather than a record, because every ``look`` request passes it to the operator unchanged."""
 
     files: dict[str, Entry]
     units: dict[str, dict[str, str]]
@@ -34,7 +34,7 @@ class Ledger(TypedDict):
     # Packages whose units must not start, and packages that a power cut would leave half installed.
     masked: list[str]
     installing: list[str]
-    # Which cluster the server belongs to, the last design, the version that applied it, the stamp of the state.
+    # The ID of the cluster's vault, the last design, the version that applied it, and the stamp of the state.
     vault: str
     design: str
     version: str
@@ -44,20 +44,20 @@ class Ledger(TypedDict):
 def read_ledger() -> Ledger:
     """Return the ledger; an empty one on a machine that Holdfast never touched.
 
-    A damaged one is replaced by its previous version: what that does not know shows as drift.
+    A damaged ledger is replaced by its previous version; changes made since then show as drift.
     """
     try:
-        found = json.loads(LEDGER.read_text())
+        stored = json.loads(LEDGER.read_text())
     except FileNotFoundError:
-        found = {}
+        stored = {}
     except ValueError:
-        before = LEDGER.with_name(BEFORE).read_bytes()
-        found = json.loads(before)
-        replace(LEDGER, before, 0o600)
+        previous = LEDGER.with_name(BEFORE).read_bytes()
+        stored = json.loads(previous)
+        replace(LEDGER, previous, 0o600)
     empty = Ledger(
         files={}, units={}, owed={}, archives=[], masked=[], installing=[], vault="", design="", version="", state={}
     )
-    return cast(Ledger, empty | found)
+    return cast(Ledger, empty | stored)
 
 
 def write_ledger(ledger: Ledger) -> None:
@@ -71,5 +71,5 @@ def write_ledger(ledger: Ledger) -> None:
 
 
 def text_digest(text: str) -> str:
-    """Return the SHA-256 by which the ledger knows a file with this content."""
+    """Return the SHA-256 that the ledger records for a file with this content."""
     return hashlib.sha256(text.encode()).hexdigest()

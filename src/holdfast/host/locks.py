@@ -1,4 +1,4 @@
-"""The one way to exclude other processes of this host: flock(2), which ends with its holder."""
+"""The only way to lock against other processes on this host: flock(2), which is released when its holder exits."""
 
 import fcntl
 from collections.abc import Iterator

@@ -9,13 +9,13 @@ from holdfast.host import records
 from holdfast.model.memory_budget import CLAIMS_FILE, LIMIT_FILE, Claim, divide
 
 MEMINFO = Path("/proc/meminfo")
-# Each with the bytes of its unit. A container sees its own cgroup (version 2 or 1) at the top.
+# Limit file → its unit in bytes. A container sees its own cgroup (version 2 or 1) at the root.
 LIMITS = {
     Path("/sys/fs/cgroup/memory.max"): 1,
     Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"): 1,
     Path(LIMIT_FILE): 2**20,
 }
-# What version 1.0.0 gave to every engine. Its hosts have no claims.
+# Version 1.0.0 gave this much to every engine, and its hosts have no claims file.
 FALLBACK_MB = 256
 
 

@@ -1,22 +1,28 @@
-"""What is mounted where, from the text of /proc/self/mounts."""
+"""Parse the text of /proc/self/mounts."""
 
 from pathlib import Path
 
-# The types of file systems that lie on a local disk.
+# File system types that reside on a local disk.
 DISKS = ("ext4", "ext3", "xfs", "btrfs", "f2fs", "zfs")
 
 
 def file_systems(mounts: str) -> dict[str, str]:
-    """Return mount point → type, without bind mounts of the file system that they lie in."""
+    """Return mount point → type, omitting bind mounts from the file system that contains them."""
     sources: dict[Path, str] = {}
-    found = {}
-    for source, where, kind in sorted((line.split()[:3] for line in mounts.splitlines()), key=lambda each: each[1]):
-        if next((sources[each] for each in Path(where).parents if each in sources), "") != source:
-            sources[Path(where)], found[where] = source, kind
-    return found
+    types = {}
+    for source, mount_point, fs_type in sorted(
+        (line.split()[:3] for line in mounts.splitlines()), key=lambda fields: fields[1]
+    ):
+        if next((sources[parent] for parent in Path(mount_point).parents if parent in sources), "") != source:
+            sources[Path(mount_point)], types[mount_point] = source, fs_type
+    return types
 
 
 def mount_points(mounts: str) -> dict[str, str]:
-    """Return mount point → type, without the bind mounts that only keep links from being followed."""
-    own, lines = file_systems(mounts), (line.split() for line in mounts.splitlines())
-    return {where: kind for _, where, kind, options, *_ in lines if where in own or "nosymfollow" not in options}
+    """Return mount point → type, omitting bind mounts that exist only to add ``nosymfollow``."""
+    real_mounts, lines = file_systems(mounts), (line.split() for line in mounts.splitlines())
+    return {
+        mount_point: fs_type
+        for _, mount_point, fs_type, options, *_ in lines
+        if mount_point in real_mounts or "nosymfollow" not in options
+    }

@@ -1,11 +1,11 @@
-"""What a service tells systemd."""
+"""Notifications from a service to systemd."""
 
 import os
 import socket
 
 
 def notify(text: str) -> None:
-    """Tell systemd how this service is."""
+    """Send a status message such as ``READY=1`` to systemd; see sd_notify(3)."""
     if address := os.environ.get("NOTIFY_SOCKET"):
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
-            out.sendto(text.encode(), address.replace("@", "\0", 1))
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+            sender.sendto(text.encode(), address.replace("@", "\0", 1))

@@ -11,9 +11,9 @@ DELETED = re.compile(r"tar: .*(: Stale file handle|: Read error at byte .*: No s
 
 
 def despite_deletions(pack: Callable[[], T], failure: type[Exception]) -> T:
-    """Return the result of ``pack``, which begins again if a file was deleted under tar. Raises ``failure``.
+    """Call ``pack`` and return its result, retrying if a file was deleted while tar read it. Raises ``failure``.
 
-    That error cannot be ignored: tar has packed the file as zeros.
+    That error cannot be ignored, because tar has packed the file as zeros.
     """
     for _ in range(PASSES - 1):
         try:

@@ -1,7 +1,7 @@
-"""The one way for programs on different hosts to talk: JSON over TLS, as lines or as an HTTP request.
+"""The only way for programs on different hosts to communicate: JSON over TLS, as lines or as an HTTP request.
 
 ``folder`` always holds ``ca.crt``, ``host.crt`` and ``host.key``. Certificates are renewed while programs run, so
-nothing here keeps them for good.
+this module never caches them permanently.
 """
 
 import http.client
@@ -21,19 +21,19 @@ from holdfast.host.errors import Failed
 T = TypeVar("T")
 Address = tuple[str, int]
 MAX_LINE_BYTES = 2**20
-# What a peer raises that is down, hangs or answers nonsense.
+# The exceptions caused by a peer that is down, hangs or sends an invalid response.
 TROUBLE = (OSError, http.client.HTTPException, ValueError)
 
 
 def credentials(folder: str | Path) -> ssl.SSLContext:
-    """Return the context of a client that shows its certificate. Raises OSError."""
+    """Return a TLS client context that presents this host's certificate. Raises OSError."""
     context = anonymous(folder)
     context.load_cert_chain(f"{folder}/host.crt", f"{folder}/host.key")
     return context
 
 
 def anonymous(folder: str | Path) -> ssl.SSLContext:
-    """Return the context of a client that checks the server and shows no certificate. Raises OSError."""
+    """Return a TLS client context that verifies the server and presents no certificate. Raises OSError."""
     return ssl.create_default_context(cafile=f"{folder}/ca.crt")
 
 
@@ -41,39 +41,41 @@ def anonymous(folder: str | Path) -> ssl.SSLContext:
 def dial(address: Address, name: str, context: ssl.SSLContext, timeout_s: float) -> Iterator[ssl.SSLSocket]:
     """Yield a connection to the peer whose certificate has ``name``, a host name or an address. Raises OSError."""
     with (
-        socket.create_connection(address, timeout_s) as plain,
-        context.wrap_socket(plain, server_hostname=name) as link,
+        socket.create_connection(address, timeout_s) as tcp_socket,
+        context.wrap_socket(tcp_socket, server_hostname=name) as tls_socket,
     ):
-        yield link
+        yield tls_socket
 
 
-def send(link: socket.socket, message: object) -> None:
+def send(tls_socket: socket.socket, message: object) -> None:
     """Send a record as one line. Raises OSError."""
-    link.sendall(records.text(message).encode() + b"\n")
+    tls_socket.sendall(records.text(message).encode() + b"\n")
 
 
-def receive(kind: type[T], link: socket.socket, timeout_s: float, max_bytes: int = MAX_LINE_BYTES) -> Iterator[T]:
-    """Yield the record of each line. Raises OSError after ``timeout_s`` of silence or at the end, and Malformed."""
-    link.settimeout(timeout_s)
-    with link.makefile("rb") as lines:
+def receive(
+    kind: type[T], tls_socket: socket.socket, timeout_s: float, max_bytes: int = MAX_LINE_BYTES
+) -> Iterator[T]:
+    """Yield one record per line. Raises OSError at EOF or after ``timeout_s`` without data, and Malformed."""
+    tls_socket.settimeout(timeout_s)
+    with tls_socket.makefile("rb") as lines:
         while line := lines.readline(max_bytes):
             yield records.parse(kind, line)
     raise ConnectionError("the peer closed the connection")
 
 
 def connect(endpoint: str, context: ssl.SSLContext, timeout_s: float) -> http.client.HTTPSConnection:
-    """Return an HTTPS connection to host:port (``https://`` may stand before it) that is not open yet."""
+    """Return an unopened HTTPS connection to host:port, which may have an ``https://`` prefix."""
     return http.client.HTTPSConnection(endpoint.removeprefix("https://"), timeout=timeout_s, context=context)
 
 
 def ask(connection: http.client.HTTPConnection, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
-    """Return the JSON that answers an HTTP request. Raises one of `TROUBLE`."""
+    """Send an HTTP request and return the decoded JSON response. Raises one of `TROUBLE`."""
     text = None if body is None else json.dumps(body)
     connection.request(method, path, text, {"Content-Type": "application/json"})
-    answer = connection.getresponse()
-    data = answer.read()
-    if answer.status >= http.client.BAD_REQUEST:
-        raise ValueError(f"{path}: status {answer.status}: {data[:200].decode(errors='replace')}")
+    response = connection.getresponse()
+    data = response.read()
+    if response.status >= http.client.BAD_REQUEST:
+        raise ValueError(f"{path}: status {response.status}: {data[:200].decode(errors='replace')}")
     return json.loads(data)
 
 
@@ -84,27 +86,27 @@ def get(kind: type[T], endpoint: str, path: str, context: ssl.SSLContext, timeou
 
 
 def ask_all(names: Iterable[str], question: Callable[[str], T]) -> tuple[dict[str, T], dict[str, str]]:
-    """Ask peers at the same time; return the answers, and why the others gave none."""
-    answers, silent, everyone = {}, {}, tuple(names)
-    with ThreadPoolExecutor(len(everyone) or 1) as pool:
-        asked = {name: pool.submit(question, name) for name in everyone}
-    for name, each in asked.items():
+    """Query peers concurrently; return the answers and the error messages, both by peer name."""
+    answers, failures, peer_names = {}, {}, tuple(names)
+    with ThreadPoolExecutor(len(peer_names) or 1) as pool:
+        futures = {name: pool.submit(question, name) for name in peer_names}
+    for name, future in futures.items():
         try:
-            answers[name] = each.result()
+            answers[name] = future.result()
         except (Failed, *TROUBLE) as error:
-            silent[name] = str(error)
-    return answers, silent
+            failures[name] = str(error)
+    return answers, failures
 
 
 def background(function: Callable[..., object], *arguments: object) -> None:
-    """Run a function in a thread that ends with the program."""
+    """Run a function in a daemon thread."""
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
 class Server:
-    """Gives each connection to ``handler``, and drops one that is silent for ``timeout_s``.
+    """A TLS server that passes each connection to ``handler``, and drops connections idle for ``timeout_s``.
 
-    ``mutual``: clients must show a certificate of the same authority. Raises OSError without certificates.
+    With ``mutual``, clients must present a certificate from the same CA. Raises OSError if certificates are missing.
     """
 
     def __init__(
@@ -115,21 +117,21 @@ class Server:
         self._loaded = self._load()
 
     def listen(self, address: Address) -> None:
-        """Serve in the background, each client in a thread: a slow one holds up nobody. Raises OSError."""
+        """Serve in the background, with one thread per client so that a slow one blocks no other. Raises OSError."""
         background(self._accept, socket.create_server(address))
 
-    def answer(self, plain: socket.socket) -> None:
+    def answer(self, tcp_socket: socket.socket) -> None:
         """Serve one TCP connection. Its errors are ignored: health checks and audits connect and hang up."""
-        # In the middle of a renewal, key and certificate may not match: the former pair serves on.
+        # During a renewal, key and certificate may not match; the previous pair then stays in use.
         with suppress(OSError):
             if self._stamps() != self._loaded[0]:
                 self._loaded = self._load()
-        with plain, suppress(OSError):
-            plain.settimeout(self._timeout_s)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._timeout_s * 1000))
-            with self._loaded[1].wrap_socket(plain, server_side=True) as link:
-                self._handler(link)
+        with tcp_socket, suppress(OSError):
+            tcp_socket.settimeout(self._timeout_s)
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(self._timeout_s * 1000))
+            with self._loaded[1].wrap_socket(tcp_socket, server_side=True) as tls_socket:
+                self._handler(tls_socket)
 
     def _accept(self, listener: socket.socket) -> None:
         while True:
@@ -138,11 +140,11 @@ class Server:
                 background(self.answer, listener.accept()[0])
 
     def _stamps(self) -> list[int]:
-        return [each.stat().st_mtime_ns for each in self._files]
+        return [path.stat().st_mtime_ns for path in self._files]
 
     def _load(self) -> tuple[list[int], ssl.SSLContext]:
-        stamps, (authority, certificate, key) = self._stamps(), self._files
+        mtimes, (authority, certificate, key) = self._stamps(), self._files
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority if self._mutual else None)
         context.load_cert_chain(certificate, key)
         context.verify_mode = ssl.CERT_REQUIRED if self._mutual else ssl.CERT_NONE
-        return stamps, context
+        return mtimes, context

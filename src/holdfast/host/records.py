@@ -1,7 +1,7 @@
 """Typed records: frozen dataclasses and named tuples, read from JSON and written as JSON.
 
-Keys that a record does not know are ignored, and a missing key takes the field's default. So two versions of a
-program can read each other's files and messages during a rolling change.
+Unknown keys are ignored, and a missing key takes the field's default. Two versions of a program can therefore read
+each other's files and messages during a rolling change.
 """
 
 import dataclasses
@@ -24,7 +24,7 @@ class Malformed(Failed, ValueError):
 
 
 def load(kind: type[T], data: object) -> T:
-    """Return JSON data as a value of a type: a record, enum, path, literal, union, scalar, or a container of those.
+    """Convert JSON data to ``kind``: a record, enum, path, literal, union, scalar, or a container of those.
 
     Raises Malformed.
     """
@@ -47,7 +47,7 @@ def read(kind: type[T], path: Path) -> T:
 
 
 def read_or(kind: type[T], path: Path, default: T) -> T:
-    """Return the value in a file, or ``default`` if it is missing or malformed: for what can be found out again."""
+    """Return the value in a file, or ``default`` if it is missing or malformed. For data that can be recomputed."""
     try:
         return read(kind, path)
     except (FileNotFoundError, Malformed):
@@ -59,9 +59,9 @@ def dump(value: object) -> Any:
     if dataclasses.is_dataclass(value) or hasattr(value, "_fields"):
         return {name: dump(getattr(value, name)) for name in _fields(cast(type, type(value)))}
     if isinstance(value, Mapping):
-        return {key: dump(each) for key, each in value.items()}
+        return {key: dump(item) for key, item in value.items()}
     if isinstance(value, list | tuple | frozenset):
-        return [dump(each) for each in (sorted(value) if isinstance(value, frozenset) else value)]
+        return [dump(item) for item in (sorted(value) if isinstance(value, frozenset) else value)]
     return value.value if isinstance(value, Enum) else str(value) if isinstance(value, Path) else value
 
 
@@ -71,41 +71,44 @@ def text(value: object) -> str:
 
 
 def write(path: Path, value: object, mode: int = 0o644, owner: int = -1, group: int = -1) -> None:
-    """Put a value into a file, durably; see `files.replace`."""
+    """Write a value to a file durably; see `files.replace`."""
     files.replace(path, text(value), mode, owner, group)
 
 
 @cache
 def _fields(kind: type) -> dict[str, Any]:
-    names = [each.name for each in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else kind._fields  # type: ignore[attr-defined]
+    names = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else kind._fields  # type: ignore[attr-defined]
     hints = get_type_hints(kind)
     return {name: hints[name] for name in names}
 
 
-def _load(kind: Any, data: Any, place: str) -> Any:
-    origin, inner = get_origin(kind) or kind, get_args(kind)
-    if kind in (Any, object) or (origin is Literal and data in inner):
+def _load(kind: Any, data: Any, location: str) -> Any:
+    origin, type_args = get_origin(kind) or kind, get_args(kind)
+    if kind in (Any, object) or (origin is Literal and data in type_args):
         return data
     if origin in (Union, UnionType):
-        return _load_union(inner, data, place)
+        return _load_union(type_args, data, location)
     if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields"):
-        return _load_record(kind, data, place)
+        return _load_record(kind, data, location)
     if origin in (dict, Mapping) and isinstance(data, dict):
-        return {_key(inner[0], key, place): _load(inner[1], each, f"{place}.{key}") for key, each in data.items()}
+        return {
+            _key(type_args[0], key, location): _load(type_args[1], item, f"{location}.{key}")
+            for key, item in data.items()
+        }
     if origin in (list, tuple, frozenset, Sequence) and isinstance(data, list | tuple):
-        kinds = inner if origin is tuple and ... not in inner else inner[:1] * len(data)
+        kinds = type_args if origin is tuple and ... not in type_args else type_args[:1] * len(data)
         if len(kinds) == len(data):
-            items = (_load(each, item, f"{place}[]") for each, item in zip(kinds, data, strict=True))
+            items = (_load(item_kind, item, f"{location}[]") for item_kind, item in zip(kinds, data, strict=True))
             return tuple(items) if origin is Sequence else origin(items)
-    return _load_scalar(kind, data, place)
+    return _load_scalar(kind, data, location)
 
 
-def _key(kind: Any, key: str, place: str) -> Any:
-    """JSON has only texts for keys."""
-    return _load(kind, int(key) if kind is int and str(key).isdecimal() else key, place)
+def _key(kind: Any, key: str, location: str) -> Any:
+    """Load a mapping key, converting it to int if required: JSON keys are always strings."""
+    return _load(kind, int(key) if kind is int and str(key).isdecimal() else key, location)
 
 
-def _load_scalar(kind: Any, data: Any, place: str) -> Any:
+def _load_scalar(kind: Any, data: Any, location: str) -> Any:
     if type(data) is kind and kind in (str, int, float, bool, NoneType):
         return data
     is_enum = isinstance(kind, type) and issubclass(kind, Enum)
@@ -114,24 +117,26 @@ def _load_scalar(kind: Any, data: Any, place: str) -> Any:
             return kind(data)
         except (ValueError, OverflowError):
             pass
-    raise Malformed(f"{place}: expected {getattr(kind, '__name__', kind)}, found {type(data).__name__}")
+    raise Malformed(f"{location}: expected {getattr(kind, '__name__', kind)}, found {type(data).__name__}")
 
 
-def _load_union(kinds: tuple[Any, ...], data: Any, place: str) -> Any:
+def _load_union(kinds: tuple[Any, ...], data: Any, location: str) -> Any:
     errors = []
-    for each in kinds:
+    for kind in kinds:
         try:
-            return _load(each, data, place)
+            return _load(kind, data, location)
         except Malformed as error:
             errors.append(error)
     raise errors[0]
 
 
-def _load_record(kind: Any, data: Any, place: str) -> Any:
+def _load_record(kind: Any, data: Any, location: str) -> Any:
     if not isinstance(data, dict):
-        raise Malformed(f"{place}: expected an object, found {type(data).__name__}")
-    given = {name: _load(each, data[name], f"{place}.{name}") for name, each in _fields(kind).items() if name in data}
+        raise Malformed(f"{location}: expected an object, found {type(data).__name__}")
+    values = {
+        name: _load(hint, data[name], f"{location}.{name}") for name, hint in _fields(kind).items() if name in data
+    }
     try:
-        return kind(**given)
+        return kind(**values)
     except TypeError as error:
-        raise Malformed(f"{place}: {error}") from None
+        raise Malformed(f"{location}: {error}") from None

@@ -1,7 +1,7 @@
-"""A relay on loopback that encrypts the sessions of clients that cannot.
+"""A loopback relay that adds TLS to the database sessions of clients that do not support it.
 
-Databases agree on TLS inside their own protocols, so a plain TLS tunnel does not reach them. Each engine brings the
-`Handshake` of its protocol; after it, bytes pass unread. The relay has no password: clients log in themselves.
+Databases negotiate TLS inside their own protocols, so a plain TLS tunnel does not work. Each engine provides the
+`Handshake` of its protocol; after it, bytes are forwarded unparsed. The relay has no password: clients log in.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from holdfast.host.errors import Failed
 from holdfast.host.notify import notify
 
 LOCAL = "127.0.0.1"
-# Longer than the router lets a session wait for a leader, and then for its turn.
+# Longer than a session can wait at the router, first for a leader and then in the queue.
 HANDSHAKE_TIMEOUT_S = 60.0
 CHUNK_BYTES = 256 * 1024
 BACKLOG = 1024
@@ -32,18 +32,18 @@ class Stream:
 
 
 class Server:
-    """A connection before TLS. Unbuffered: else a stranger's bytes could wait, and pass for encrypted ones."""
+    """The connection to the server before TLS. Unbuffered, so that injected plaintext cannot pass as encrypted."""
 
     def __init__(self, connection: socket.socket, authority: str, closing: ExitStack) -> None:
         self._connection, self._authority, self._closing = connection, authority, closing
 
     async def readexactly(self, size_bytes: int) -> bytes:
-        """Return so many bytes. Raises EOFError."""
+        """Read exactly ``size_bytes`` bytes. Raises EOFError."""
         data = b""
         while len(data) < size_bytes:
-            if not (more := await asyncio.get_running_loop().sock_recv(self._connection, size_bytes - len(data))):
+            if not (chunk := await asyncio.get_running_loop().sock_recv(self._connection, size_bytes - len(data))):
                 raise EOFError
-            data += more
+            data += chunk
         return data
 
     async def send(self, data: bytes) -> None:
@@ -51,14 +51,14 @@ class Server:
         await asyncio.get_running_loop().sock_sendall(self._connection, data)
 
     async def encrypted(self) -> Stream:
-        """Begin TLS. Raises ssl.SSLError unless the server has a certificate of the cluster."""
+        """Start TLS. Raises ssl.SSLError unless the server presents a certificate of the cluster."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # For each session: a rotation replaces the file.
+        # Reload for each session, because a rotation replaces the file.
         context.load_verify_locations(self._authority)
         return self._stream(*await asyncio.open_connection(sock=self._connection, ssl=context, server_hostname=LOCAL))
 
     async def unchanged(self) -> Stream:
-        """Leave TLS to a client that asks for it."""
+        """Return the connection as a plain stream, for a client that negotiates TLS itself."""
         return self._stream(*await asyncio.open_connection(sock=self._connection))
 
     def _stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Stream:
@@ -68,22 +68,24 @@ class Server:
         return Stream(reader, writer)
 
 
-# Takes a client and its server up to where both speak of the same; returns the server's end. Raises Failed.
+# Brings client and server to the same point in their protocol, and returns the server's stream. Raises Failed.
 Handshake = Callable[[Stream, Server], Awaitable[Stream]]
 
 
 def main(handshake: Handshake, authority: str, *routes: str) -> None:
-    """Serve for ever. ``authority``: the file with the CA. Each route is ``PORT:PORT``, its own and the router's."""
+    """Serve forever. ``authority`` is the path of the CA file. Each route is ``LISTEN_PORT:ROUTER_PORT``."""
     asyncio.run(_serve(handshake, authority, routes))
 
 
 async def _serve(handshake: Handshake, authority: str, routes: tuple[str, ...]) -> None:
     servers = [
-        await asyncio.start_server(partial(session, handshake, authority, int(to)), LOCAL, int(own), backlog=BACKLOG)
-        for own, to in (each.split(":") for each in routes)
+        await asyncio.start_server(
+            partial(session, handshake, authority, int(router_port)), LOCAL, int(listen_port), backlog=BACKLOG
+        )
+        for listen_port, router_port in (route.split(":") for route in routes)
     ]
     notify("READY=1")
-    await asyncio.gather(*(each.serve_forever() for each in servers))
+    await asyncio.gather(*(server.serve_forever() for server in servers))
 
 
 async def session(
@@ -91,8 +93,8 @@ async def session(
 ) -> None:
     """Relay one client to a port, until either side ends."""
     client = Stream(reader, writer)
-    with ExitStack() as both, ExitStack() as upstream:
-        both.callback(writer.close)
+    with ExitStack() as cleanup, ExitStack() as upstream:
+        cleanup.callback(writer.close)
         # Without the protocol's number asyncio leaves Nagle's algorithm on.
         connection = upstream.enter_context(socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))
         connection.setblocking(False)
@@ -101,15 +103,15 @@ async def session(
                 await asyncio.get_running_loop().sock_connect(connection, (LOCAL, port))
                 server = await handshake(client, Server(connection, authority, upstream))
         except (EOFError, ConnectionError):
-            # The client has left, or the router knows no leader and says so itself.
+            # The client disconnected, or the router has no leader and reports that itself.
             return
         except (OSError, Failed) as error:
             print(f"no session with port {port}: {str(error) or 'it timed out'}", file=sys.stderr, flush=True)
             return
-        ways = [asyncio.create_task(_pass_on(*each)) for each in ((client, server), (server, client))]
-        await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
-        for each in ways:
-            each.cancel()
+        tasks = [asyncio.create_task(_pass_on(*ends)) for ends in ((client, server), (server, client))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in tasks:
+            task.cancel()
 
 
 async def _pass_on(source: Stream, target: Stream) -> None:

@@ -1,4 +1,4 @@
-"""Restore tests, for every engine: whose turn it is, what is recorded, and what `holdfast backup prove` prints."""
+"""Engine-independent restore tests: their order, their records, and the output of `holdfast backup prove`."""
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -13,15 +13,16 @@ from holdfast.model.backup_schedule import DATA_TIMEOUT_S
 NO_REPOSITORY = "0"
 ON_LEADER = "this host takes the writes, so a replica tests the backups"
 NO_BACKUP_YET = "there is no backup to test yet"
-# Completes "backup LABEL …", as every fault of a backup does.
+# Like every backup fault, this completes the sentence "backup LABEL …".
 FAILED_TEST = "failed its restore test"
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
-    """The last test of one repository: ``at`` when it began, ``why`` it failed, or in ``words`` what it read.
+    """The last restore test of one repository.
 
-    ``proven``: when the last test began that passed; 0 if none did.
+    ``at`` is its start time, ``why`` the reason if it failed, and ``words`` a summary of the data read if it passed.
+    ``proven`` is the start time of the last test that passed, or 0 if none has.
     """
 
     at: float = 0
@@ -30,24 +31,24 @@ class RestoreTest:
     words: str = ""
 
 
-def least_recently_tested(repositories: Iterable[str], earlier: Mapping[str, RestoreTest]) -> str:
+def least_recently_tested(repositories: Iterable[str], last_tests: Mapping[str, RestoreTest]) -> str:
     """Return the repository whose last test is the oldest, or that was never tested."""
-    return min(repositories, key=lambda each: earlier.get(each, RestoreTest()).at)
+    return min(repositories, key=lambda name: last_tests.get(name, RestoreTest()).at)
 
 
 def attempt(test: Callable[[], str], previous: RestoreTest) -> RestoreTest:
-    """Run a test, which returns what it read or raises Failed or OSError, and return its record."""
-    begun = time.time()
+    """Run a test and return its record. ``test`` returns a summary of the data read, or raises Failed or OSError."""
+    started_at = time.time()
     try:
-        words = test()
+        summary = test()
     except (Failed, OSError) as error:
-        return RestoreTest(begun, str(error) or repr(error), previous.proven)
-    return RestoreTest(begun, "", begun, f"{words} in {time.time() - begun:.0f} s")
+        return RestoreTest(started_at, str(error) or repr(error), previous.proven)
+    return RestoreTest(started_at, "", started_at, f"{summary} in {time.time() - started_at:.0f} s")
 
 
 @contextmanager
 def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
-    """Tell ``publish`` whether the block has passed, so that retention and restores on other hosts learn of it."""
+    """Call ``publish`` with whether the block passed, for retention and restores on other hosts."""
     try:
         yield
     except Failed:
@@ -61,7 +62,7 @@ def publishing_result(publish: Callable[[bool], None]) -> Iterator[None]:
 def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
     """Return why the newest backup in a repository cannot be relied on, or "". Nothing expires meanwhile.
 
-    ``label`` and ``fault`` are that backup's. ``tests``: whether each restore test there passed, oldest first.
+    ``label`` and ``fault`` describe that backup. ``tests`` lists whether each restore test passed, oldest first.
     """
     if fault:
         return f"backup {label} {fault}"
@@ -69,35 +70,35 @@ def repository_fault(label: str, fault: str, tests: Sequence[bool] = ()) -> str:
 
 
 def run_next(
-    repositories: Sequence[str], earlier: Mapping[str, RestoreTest], test: Callable[[str], str]
+    repositories: Sequence[str], last_tests: Mapping[str, RestoreTest], test: Callable[[str], str]
 ) -> dict[str, RestoreTest]:
-    """Test the one of the ``repositories`` whose turn it is; return the last test of every repository.
+    """Test the least recently tested of ``repositories``; return the last test of every repository.
 
-    The weekly timer may fire before the first backup has ended. That is no failure: it would stand for a week.
+    The weekly timer may fire before the first backup has finished. That is not a failure, which would last a week.
     """
-    if not repositories and earlier.keys() <= {NO_REPOSITORY}:
+    if not repositories and last_tests.keys() <= {NO_REPOSITORY}:
         print(NO_BACKUP_YET)
         return {}
     if not repositories:
-        return {**earlier, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
-    chosen = least_recently_tested(repositories, earlier)
-    result = attempt(lambda: test(chosen), earlier.get(chosen, RestoreTest()))
-    return {name: each for name, each in earlier.items() if name != NO_REPOSITORY} | {chosen: result}
+        return {**last_tests, NO_REPOSITORY: RestoreTest(time.time(), "no repository has a backup")}
+    chosen = least_recently_tested(repositories, last_tests)
+    result = attempt(lambda: test(chosen), last_tests.get(chosen, RestoreTest()))
+    return {name: record for name, record in last_tests.items() if name != NO_REPOSITORY} | {chosen: result}
 
 
 def report(results: Iterable[tuple[str, RestoreTest]], since: float) -> bool:
-    """Print the tests that began since a time, each with its subject; return whether none of them failed."""
-    new = [(subject, each) for subject, each in results if each.at >= since]
-    for subject, each in new:
-        print(f"{subject}: {each.why or each.words}")
-    return not any(each.why for _, each in new)
+    """Print the subject and result of each test started at or after ``since``; return whether none failed."""
+    new = [(subject, result) for subject, result in results if result.at >= since]
+    for subject, result in new:
+        print(f"{subject}: {result.why or result.words}")
+    return not any(result.why for _, result in new)
 
 
 def run_now(unit: str, read_results: Callable[[], Iterable[tuple[str, RestoreTest]]]) -> bool:
     """Run the weekly unit now, within its resource limits, and `report`. Raises Failed if it tested nothing."""
-    begun = time.time()
+    started_at = time.time()
     commands.systemctl("start", unit, timeout_s=DATA_TIMEOUT_S)
     results = list(read_results())
-    if not any(each.at >= begun for _, each in results):
+    if not any(result.at >= started_at for _, result in results):
         raise Failed(f"no backup was tested: if there is one, see journalctl -u {unit}")
-    return report(results, begun)
+    return report(results, started_at)

@@ -1,6 +1,6 @@
-"""A backup restored beside the running database: for a restore test, a partial restore, or a person to look into.
+"""Restore a backup beside the running database, for a restore test, a partial restore or manual inspection.
 
-It needs room, and it is removed again whatever fails. An engine says how a copy is restored, started and stopped.
+The copy needs free space, and is removed after any failure. Each engine defines how to restore, start and stop it.
 """
 
 import shutil
@@ -15,9 +15,9 @@ from holdfast.host import commands, disks
 from holdfast.host.errors import Failed
 from holdfast.model.backup_schedule import DATA_TIMEOUT_S, WEEK_S
 
-# Room beyond the size of the backup, for the WAL or binlog that is replayed.
+# Free space needed beyond the size of the backup, for the WAL or binlog that is replayed.
 SPARE_BYTES = 1 << 30
-# A copy that was opened for a person ends by itself.
+# A copy opened for manual inspection is stopped after this time.
 OPEN_FOR_S = WEEK_S
 # Production comes first.
 LIMITS = ("MemoryMax=1G", "CPUWeight=idle", "IOSchedulingClass=idle")
@@ -25,8 +25,8 @@ STOP_TIMEOUT_S = 3600.0
 
 
 def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
-    """Return what a command prints. Raises Failed with its last lines only: our own programs end with a sentence."""
-    # Another user may not be allowed into our working directory.
+    """Return a command's stdout. Raises Failed with only its last lines, where Holdfast's programs put the error."""
+    # Another user may have no access to the current working directory.
     result = commands.run(argv, timeout_s, cwd="/")
     if not result.ok:
         raise Failed(" / ".join((result.stderr or result.stdout).strip().splitlines()[-3:]) or result.failure)
@@ -35,27 +35,29 @@ def run(*argv: str, timeout_s: float = DATA_TIMEOUT_S) -> str:
 
 def require_room(folder: Path, backup_bytes: int) -> None:
     """Raise Failed unless a backup fits into a folder."""
-    needed, free = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
-    if free < needed:
-        raise Failed(f"no room for a copy: {needed / 1e9:.1f} GB are needed, {free / 1e9:.1f} GB are free")
+    needed_bytes, free_bytes = backup_bytes + SPARE_BYTES, shutil.disk_usage(folder).free
+    if free_bytes < needed_bytes:
+        raise Failed(
+            f"no room for a copy: {needed_bytes / 1e9:.1f} GB are needed, {free_bytes / 1e9:.1f} GB are free"
+        )
 
 
 def begin_dump(folder: Path, backup_bytes: int) -> None:
-    """Raise Failed unless there is room for a restored copy, and for the staging copy that is loaded from it.
+    """Raise Failed unless there is space for a restored copy and for the staging copy that is loaded from it.
 
-    From now on SIGTERM unwinds the program, so that the restored copy is removed.
+    Also makes SIGTERM unwind the program, so that the restored copy is removed.
     """
-    if why := disks.refuses_copy(folder, 2 * backup_bytes):
-        raise Failed(why)
+    if reason := disks.refuses_copy(folder, 2 * backup_bytes):
+        raise Failed(reason)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("the dump was cut off"))
 
 
 @dataclass(frozen=True, slots=True)
 class RestoredCopy:
-    """One copy. All methods raise Failed.
+    """One restored copy. All methods raise Failed.
 
-    ``as_owner`` runs a command as the database's user: root does nothing by name in that user's folders.
-    ``stop`` ends the server that runs in a folder, if one does.
+    ``as_owner`` runs a command as the database's user, because root must not operate on paths in that user's folders.
+    ``stop`` stops the server that runs in a folder, if any.
     """
 
     folder: Path
@@ -69,7 +71,7 @@ class RestoredCopy:
 
     @contextmanager
     def restoring(self, backup_bytes: int) -> Iterator[Path]:
-        """Yield the folder, empty and with room for a backup. The copy stays only if the block succeeds."""
+        """Yield the folder, empty and with space for a backup. The copy is kept only if the block succeeds."""
         self.remove()
         self.as_owner("mkdir", "--parents", "--mode=700", str(self.folder))
         try:
@@ -94,25 +96,25 @@ class RestoredCopy:
         commands.systemctl("stop", unit, timeout_s=STOP_TIMEOUT_S)
         with self.restoring(backup_bytes) as folder:
             yield folder
-            end = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
-            options = (f"--property={each}" for each in (*LIMITS, *end, *properties))
+            lifetime = (f"RuntimeMaxSec={OPEN_FOR_S:.0f}", f"ExecStopPost=/bin/rm -rf {folder}")
+            options = (f"--property={setting}" for setting in (*LIMITS, *lifetime, *properties))
             run("systemd-run", "--quiet", "--collect", f"--unit={unit}", *options, *server)
         print("the copy runs")
 
 
 class OutdatedError(Failed):
-    """The other site has, or may have, newer backups than those that a database would start from."""
+    """The other site has, or may have, newer backups than the ones a database would start from."""
 
     EXIT_CODE = 3
 
 
 def refuse_outdated(own_s: float, other_s: float, folder: str, unanswered: Iterable[str]) -> None:
-    """Raise OutdatedError if the other site's newest backup, in ``folder``, ended after ours: that site led last.
+    """Raise OutdatedError if the other site's newest backup, in ``folder``, ended after this site's: it led last.
 
-    Also while that is unknown; ``unanswered``: why storages did not tell.
+    Also raises if that is unknown; ``unanswered`` holds the errors of the storages that could not be read.
     """
-    way = 'see "When both sites are lost" in docs/how-to/second-site.md'
+    advice = 'see "When both sites are lost" in docs/how-to/second-site.md'
     if other_s > own_s:
-        raise OutdatedError(f"the other site has newer backups, in the folder {folder}: {way}")
-    if why := "; ".join(unanswered):
-        raise OutdatedError(f"the other site's folder {folder} cannot be read ({why}): mend that, or {way}")
+        raise OutdatedError(f"the other site has newer backups, in the folder {folder}: {advice}")
+    if reasons := "; ".join(unanswered):
+        raise OutdatedError(f"the other site's folder {folder} cannot be read ({reasons}): mend that, or {advice}")

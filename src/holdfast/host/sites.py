@@ -1,4 +1,4 @@
-"""How a program on a server learns which site is in charge, and tells the other site about its data."""
+"""Let programs on a server find out which site is in charge, and report their data's status to the other site."""
 
 import time
 from pathlib import Path
@@ -9,23 +9,23 @@ from holdfast.model.site_state import FRESH_S, REPORTS, VIEW, Report, SiteView
 
 
 def view() -> SiteView:
-    """Return what this host knows of both sites now.
+    """Return this host's current view of both sites.
 
-    Raises Failed if that is missing, malformed or older than `FRESH_S`: the other site may have taken over since.
+    Raises Failed if it is missing, malformed or older than `FRESH_S`: the other site may have taken over since.
     """
     try:
-        found = records.read(SiteView, Path(VIEW))
+        site_view = records.read(SiteView, Path(VIEW))
     except (OSError, records.Malformed) as error:
         raise Failed(f"holdfast-site does not say which site is in charge: {error}") from error
-    if time.time() - found.at > FRESH_S:
+    if time.time() - site_view.at > FRESH_S:
         raise Failed("holdfast-site does not say which site is in charge")
-    return found
+    return site_view
 
 
-def report(layer: str, own: Report | None) -> None:
+def report(layer: str, layer_report: Report | None) -> None:
     """Publish this host's report on a layer, or withdraw it (None). It expires after `FRESH_S`. Raises OSError."""
-    if own:
-        records.write(_path(layer), own)
+    if layer_report:
+        records.write(_path(layer), layer_report)
     else:
         files.remove(_path(layer))
 

@@ -1,4 +1,4 @@
-"""The one way to wait: by polling, with a timeout, on a clock that never jumps."""
+"""The only way to wait: polling with a timeout, on a monotonic clock."""
 
 import math
 import time
@@ -8,17 +8,17 @@ from typing import TypeVar
 from holdfast.host.errors import TimedOut
 
 T = TypeVar("T")
-# For the main loop of a daemon, and for what only its unit may end. Whoever passes it says why.
+# For a daemon's main loop, and for waits that only the unit may end. Callers must document why they use it.
 FOREVER = math.inf
 
 
 def polls(timeout_s: float, interval_s: float) -> Iterator[float]:
-    """Yield the elapsed seconds at once, then after each pause of ``interval_s``; the last time at the timeout."""
-    begun = time.monotonic()
+    """Yield the elapsed seconds immediately, then every ``interval_s``, and a last time at the timeout."""
+    started_s = time.monotonic()
     yield 0.0
-    while (left_s := begun + timeout_s - time.monotonic()) > 0:
-        time.sleep(min(interval_s, left_s))
-        yield time.monotonic() - begun
+    while (remaining_s := started_s + timeout_s - time.monotonic()) > 0:
+        time.sleep(min(interval_s, remaining_s))
+        yield time.monotonic() - started_s
 
 
 def holds_within(condition: Callable[[], object], timeout_s: float, interval_s: float = 0.2) -> bool:
@@ -26,23 +26,23 @@ def holds_within(condition: Callable[[], object], timeout_s: float, interval_s: 
     return any(condition() for _ in polls(timeout_s, interval_s))
 
 
-def wait_until(what: str, condition: Callable[[], T | None], timeout_s: float, interval_s: float = 0.2) -> T:
+def wait_until(description: str, condition: Callable[[], T | None], timeout_s: float, interval_s: float = 0.2) -> T:
     """Return the first true value of a condition. Raises TimedOut.
 
-    ``what`` completes the message "timed out after 30 s waiting for …".
+    ``description`` completes the message "timed out after 30 s waiting for …".
     """
     for _ in polls(timeout_s, interval_s):
-        if found := condition():
-            return found
-    raise TimedOut(f"timed out after {timeout_s:g} s waiting for {what}")
+        if result := condition():
+            return result
+    raise TimedOut(f"timed out after {timeout_s:g} s waiting for {description}")
 
 
-def retried(act: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float) -> T:
-    """Return the result of the first call that raises none of ``errors``. At the timeout, raises the last of them."""
-    last: Exception
+def retried(action: Callable[[], T], errors: tuple[type[Exception], ...], timeout_s: float, interval_s: float) -> T:
+    """Retry a call until it raises none of ``errors``, and return its result. At the timeout, raises the last one."""
+    last_error: Exception
     for _ in polls(timeout_s, interval_s):
         try:
-            return act()
+            return action()
         except errors as error:
-            last = error
-    raise last
+            last_error = error
+    raise last_error
